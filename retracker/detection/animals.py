@@ -95,11 +95,11 @@ def names_of(animals: Animals, labels: Iterable[Label], known: Known = NOTHING) 
 
 
 def without_fragments(
-    statements: Sequence[Statement], tracked: Collection[int]
+    statements: Sequence[Statement], tracked: Collection[int], known: Known = NOTHING
 ) -> tuple[list[Statement], list[str]]:
     """Drop the names of SLEAP's tracks unless each is one animal: a track may end, and another go on.
 
-    ``tracked`` are the numbers of the statements that come from SLEAP.
+    ``tracked`` are the numbers of the statements that come from SLEAP. A detector's names are of animals.
     """
     by_video: dict[str, set[str]] = {}
     by_frame: dict[object, set[str]] = {}
@@ -113,7 +113,9 @@ def without_fragments(
         by_frame.setdefault(statement.key, set()).update(names)
         has_doubles |= n in tracked and len({(one.individual, one.part) for one in placed}) < len(placed)
     num_tracks, at_once = (max(map(len, names.values())) for names in (by_video, by_frame))
-    if not tracked or (num_tracks <= at_once and not has_doubles):
+    known_animals = {individual for individual, _ in known.values()}
+    are_animals = num_tracks <= at_once or all(names <= known_animals for names in by_video.values())
+    if not tracked or (are_animals and not has_doubles):
         return list(statements), []
 
     def unnamed(label: Label) -> Label:
@@ -126,7 +128,8 @@ def without_fragments(
     cause = (
         "a frame has two animals on one track"
         if has_doubles
-        else f"a video has {num_tracks} tracks, but no frame has more than {at_once}"
+        else f"a video has {num_tracks} tracks, but no frame has labels of more than {at_once}; if each is "
+        "an animal, label all of them in one frame"
     )
     return renamed, [f"The names of SLEAP's tracks are not used: {cause}."]
 

@@ -222,7 +222,7 @@ def _laid_out(
         folded(label.part) for one in statements for label in one.labels if label.individual != NO_ANIMAL
     }
     statements, remarks = _identified(statements, known, landmarks, still, may_guess=may_guess)
-    statements, on_tracks = without_fragments(statements, of_sleap)
+    statements, on_tracks = without_fragments(statements, of_sleap, known)
     num_known = len({individual for individual, _ in known.values()} - {NO_ANIMAL})
     cells, on_changes = merged(statements, num_known, may_guess=may_guess)
     all_labels = [label for one in statements for label in one.labels]

@@ -244,7 +244,13 @@ def test_the_overview_says_where_a_sources_frames_were_read(tmp_path):
 
 @pytest.mark.parametrize(
     ("patterns", "is_said"),
-    [(["black_{}", "white_{}"], True), (["{}_1", "{}_2"], True), (["front_{}tip", "hind_{}tip"], False)],
+    [
+        (["black_{}", "white_{}"], True),
+        (["{}_1", "{}_2"], True),
+        (["{}1", "{}2"], True),
+        (["{}", "{}_2"], True),
+        (["front_{}tip", "hind_{}tip"], False),
+    ],
 )
 def test_a_body_that_is_named_twice_may_be_two_animals(patterns, is_said):
     def pair(t):

@@ -264,3 +264,12 @@ def test_a_misspelt_animal_is_refused_with_its_file_and_frame(tmp_path):
     fix = table(tmp_path / "fix.csv", "2,40,5,bobb_nose")
     with pytest.raises(ValueError, match=r"fix\.csv: a\.mp4, frame 2: bobb_nose is neither"):
         read_labelled_frames([pair, fix], film(tmp_path / "a.mp4"))
+
+
+def test_a_detectors_animals_stay_two_if_sleap_corrects_one_in_each_frame(tmp_path):
+    video, animals = film(tmp_path / "a.mp4"), ("ann", "bob")
+    frames = [(video, t, [(animal, (5, 5), (9, 9))]) for t, animal in enumerate(animals)]
+    known = {f"{animal}_{part}": (animal, part) for animal in animals for part in ("nose", "tail")}
+    assert (
+        read_labelled_frames([sleap_project(tmp_path / "a.slp", frames)], known=known).individuals == animals
+    )

@@ -6,6 +6,7 @@ After this step, no name is taken apart again.
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
+from itertools import combinations
 from types import MappingProxyType
 from unicodedata import normalize
 
@@ -160,14 +161,19 @@ def numbered_animals(names: Collection[str]) -> dict[str, Point]:
 def repeated_bodies(parts: Sequence[str]) -> list[str]:
     """Find the words that parts begin or end with, if each has the same body: black_nose, white_nose."""
     words = [SEPARATOR.split(part) for part in parts]
-    for ordered in (words, [own[::-1] for own in words]):
+    for ordered in (words, [own[::-1] for own in words], map(_number_first, parts)):
         bodies: dict[str, set[str]] = {}
         for word, *rest in ordered:
             bodies.setdefault(word, set()).add("_".join(rest))
         whole = {word: frozenset(body) for word, body in bodies.items() if _is_body(body)}
-        if len(set(whole.values())) < len(whole):
+        if any(len(one & other) >= MIN_BODY for one, other in combinations(whole.values(), 2)):
             return list(whole)
     return []
+
+
+def _number_first(part: str) -> list[str]:
+    """Split off a last digit, as of head2. Beside head_2, a plain head is the first."""
+    return [part[-1], folded(part[:-1])] if part[-1:].isdecimal() else ["1", folded(part)]
 
 
 def _is_body(parts: Collection[str]) -> bool:
