@@ -12,6 +12,7 @@ from retracker.__main__ import main
 from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import read_image
+from retracker.media.labels.naming import repeated_bodies
 from retracker.media.video import write_video
 
 PARTS = {"nose": 16, "leftear": 7 - 7j, "rightear": 7 + 7j, "tail": -16}
@@ -267,3 +268,7 @@ def test_a_still_part_that_another_animal_has_elsewhere_is_no_landmark(gap):
     ann = labels_of(lambda t: mouse(t) | {"foot": 9 + 9j}, "ann")
     bob = labels_of(lambda t: mouse(t + 1) | ({} if t else {"foot": 9 + gap + 9j}), "bob")
     assert ("foot" in read_labelled_frames([ann + bob]).parts) == bool(gap)
+
+
+def test_the_numbered_segments_of_an_insect_are_no_second_body():
+    assert not repeated_bodies(["head", "thorax1", "thorax2", "wing1", "wing2", "leg1", "leg2"])

@@ -89,7 +89,14 @@ def test_an_h5_that_differs_from_its_csv_is_named(tmp_path, shift_px, count, is_
     assert ("the .h5 has other labels (day1" in remarks_of(tmp_path)) == is_named
 
 
-@pytest.mark.parametrize(("name", "is_said"), [("CollectedData_me.xls", True), ("bDLC_resnet50.csv", False)])
+@pytest.mark.parametrize(
+    ("name", "is_said"),
+    [
+        ("CollectedData_me.xls", True),
+        ("my_DLC_labels.csv", True),
+        ("bDLC_resnet50_xshuffle1_1000.csv", False),
+    ],
+)
 def test_a_spreadsheet_in_a_folder_without_labels_is_named_unless_it_has_predictions(tmp_path, name, is_said):
     deeplabcut(tmp_path, "a")
     (tmp_path / "labeled-data/b").mkdir()

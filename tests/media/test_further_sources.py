@@ -273,3 +273,23 @@ def test_a_detectors_animals_stay_two_if_sleap_corrects_one_in_each_frame(tmp_pa
     assert (
         read_labelled_frames([sleap_project(tmp_path / "a.slp", frames)], known=known).individuals == animals
     )
+
+
+def test_a_track_of_fiji_does_not_take_its_name_from_another_video(tmp_path):
+    rows = "1,1,5,5,nose,a.mp4", "1,1,5,5,,b.mp4"
+    source = table(tmp_path / "all.csv", *rows, header="Track no,Slice no,X,Y,name,video")
+    assert read_labels(source, film(tmp_path / "b.mp4")).names == ("track1",)
+
+
+def layer_of_two_animals(folder, columns):
+    rows = "1,5,5,nose,ann,1", "2,5,5,nose,bob,1"
+    return read_labels(table(folder / "a.csv", *rows, header=f"axis-0,axis-1,axis-2,label,{columns}"))
+
+
+def test_a_layer_with_likelihoods_may_have_a_column_individual(tmp_path):
+    assert layer_of_two_animals(tmp_path, "individual,likelihood").individuals == ("ann", "bob")
+
+
+@pytest.mark.parametrize(("columns", "is_said"), [("id,size", True), ("id,likelihood", False)])
+def test_a_column_id_that_is_not_read_is_named(tmp_path, columns, is_said):
+    assert ("without its column id" in layer_of_two_animals(tmp_path, columns).description) == is_said

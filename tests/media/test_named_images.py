@@ -58,3 +58,20 @@ def test_the_row_of_a_deleted_image_is_refused(folder):
 def test_the_table_of_one_photograph_may_name_it_as_frame_0(folder):
     [frame] = read_labelled_frames([table(folder, 0).rename(folder / "f2.csv")], folder).frames
     assert frame.image.max() == 2
+
+
+def test_the_table_of_one_photograph_does_not_go_to_the_first_image_of_a_pattern(folder):
+    with pytest.raises(ValueError, match=CONTRADICTION):
+        read_labelled_frames([table(folder, 0).rename(folder.parent / "f2.csv")], folder / "*.png")
+
+
+def test_images_of_one_name_are_told_apart_by_their_endings(tmp_path):
+    for name in ("cat.jpg", "cat.png", "dog.png"):
+        write_image(tmp_path / "photos" / name, torch.zeros((3, 48, 64), dtype=torch.uint8))
+    with pytest.raises(ValueError, match="which is frame 1"):
+        read_labelled_frames([table(tmp_path / "photos", 0, image="cat.png")], tmp_path / "photos")
+
+
+def test_a_cell_that_names_no_image_contradicts_nothing(folder):
+    (path := folder.parent / "a.csv").write_text("t,x,y,name,image\n0,5,5,nose,f1.png\n1,5,5,nose,NA\n")
+    assert len(read_labelled_frames([path], folder).frames) == 2

@@ -166,7 +166,7 @@ def repeated_bodies(parts: Sequence[str]) -> list[str]:
         for word, *rest in ordered:
             bodies.setdefault(word, set()).add("_".join(rest))
         whole = {word: frozenset(body) for word, body in bodies.items() if _is_body(body)}
-        if any(len(one & other) >= MIN_BODY for one, other in combinations(whole.values(), 2)):
+        if any(_are_alike(*pair) for pair in combinations(whole.values(), 2)):
             return list(whole)
     return []
 
@@ -174,6 +174,11 @@ def repeated_bodies(parts: Sequence[str]) -> list[str]:
 def _number_first(part: str) -> list[str]:
     """Split off a last digit, as of head2. Beside head_2, a plain head is the first."""
     return [part[-1], folded(part[:-1])] if part[-1:].isdecimal() else ["1", folded(part)]
+
+
+def _are_alike(body: frozenset[str], other: frozenset[str]) -> bool:
+    """Two animals may differ in their labelled parts, but an insect's second segment has no head."""
+    return _is_body(body & other) and SINGLE_PARTS.isdisjoint(map(folded, body ^ other))
 
 
 def _is_body(parts: Collection[str]) -> bool:

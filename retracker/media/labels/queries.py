@@ -16,7 +16,6 @@ from retracker.media.files import open_npz
 from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
 from retracker.media.labels.records import (
-    NO_VIDEO,
     Label,
     LabelFile,
     LabelledVideo,
@@ -119,14 +118,22 @@ def read_plain_queries(
 def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
     table = _table(path, COLUMNS, allows_hidden=True)
-    stem = stem_of(path.name)
-    if stem != video.stem and stem in video.frame_of_image and not table.rows[:, 0].any():
-        video = NO_VIDEO  # it is of the photograph that it is named after, wherever that is in the folder
+    if not table.rows[:, 0].any():
+        video = _own_photograph(path, video) or video
     _refuse_contradiction(path, table, video)
     labels = _labels(table)
     if doubt := merged_cells(table.lines, labels):
         raise ValueError(f"{path}, {doubt}")
     return named(LabelFile("a table", labels, _remarks(table, video)))
+
+
+def _own_photograph(path: Path, video: LabelledVideo) -> LabelledVideo | None:
+    """Find the image of a folder that a table of one frame is named after."""
+    stem = stem_of(path.name)
+    if video.path is None or not video.path.is_dir() or video.frames is None or stem == video.stem:
+        return None
+    t = video.frame_of_image.get(stem)
+    return None if t is None else LabelledVideo(video.frames.images[t])
 
 
 def _refuse_contradiction(path: Path, table: _Table, video: LabelledVideo) -> None:

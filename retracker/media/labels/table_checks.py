@@ -71,23 +71,27 @@ def other_image(table: NumberTable, video: LabelledVideo) -> str:
         return ""
     frames: dict[str, list[int]] = {}
     for t, image in enumerate(video.frames.images):
-        frames.setdefault(_image_stem(image.name), []).append(t)
+        for spelling in _spellings(image.name):
+            frames.setdefault(spelling, []).append(t)
     for column in columns:
         cells = table.texts[column]
-        named = [frames.get(_image_stem(cell), []) for cell in cells]
+        named = [next(filter(None, map(frames.get, _spellings(cell))), []) for cell in cells]
         if not any(named):  # it names something else
             continue
         for line, t, cell, own in zip(table.lines, table.columns["t"], cells, named, strict=True):
-            if cell and t not in own:
+            if t not in own and (own or is_picture(Path(cell))):
                 place = f"frame {own[0]} of {video.title}, not {t:g}" if own else f"no frame of {video.title}"
                 remedy = f"correct the rows, or remove the column {column} if their frames are right"
                 return f"line {line}: names the image {cell}, which is {place}; {remedy}"
     return ""
 
 
-def _image_stem(cell: str) -> str:
-    stem, name = _stems(cell)
-    return (stem if is_picture(Path(name)) else name).casefold()
+def _spellings(cell: str) -> list[str]:
+    """List an image's name with its ending, and without. A mere number may be a count, and is none."""
+    stem, name = _stems(cell.casefold())
+    if is_picture(Path(name)):
+        return [name, stem]
+    return [] if name.isdecimal() else [name]
 
 
 def other_numbering(frame: int, video: LabelledVideo) -> str:

@@ -11,21 +11,24 @@ from retracker.media.text_tables import Row, Sheet
 
 VIDEO = "video"
 FILES = ("file", "filename", "file_name", "video_name", "video_file", "video_path")  # may name images, too
-READ = ("label", "name", "id", "individual", "part")
+READ = ("label", "name", "individual", "part")
 WORD = re.compile(r"(?<![\d.])[^\W\d_]|\d[^\W\d_eE]")  # a letter, but for that of an exponent
 NO_WORDS = {"true", "false", "nan", "infinity"}
 
 
-def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo], str]:
+def videos_of_rows(
+    sheet: Sheet, rows: Sequence[Row], individual: int | None = None
+) -> tuple[list[StoredVideo], str]:
     """Find each row's video in a column that was added to a program's table, or else give nameless ones.
 
     Returns a remark on such a column that is not read, too. Raises ValueError if only some rows fill it.
+    ``individual`` is the place of the column of animals, if that has a heading of its own.
     """
     columns = map(sheet.find, (VIDEO, *FILES))
     column = next((one for one in columns if any(row.text(one) for row in rows)), None)
     nameless = [StoredVideo()] * len(rows)
     if column is None:
-        return nameless, _on_added_columns(sheet, rows)
+        return nameless, _on_added_columns(sheet, rows, individual)
     cells = [row.text(column) for row in rows]
     videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
@@ -37,12 +40,13 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     return [videos[cell] for cell in cells], ""
 
 
-def _on_added_columns(sheet: Sheet, rows: Sequence[Row]) -> str:
+def _on_added_columns(sheet: Sheet, rows: Sequence[Row], individual: int | None) -> str:
     """Name the unread columns that tell rows apart by words, as one of sessions or of animals does."""
     added = []
     for place, heading in enumerate(sheet.names):
         words = {row.text(place) for row in rows if WORD.search(row.text(place))}
-        if heading not in READ and len({word.casefold() for word in words} - NO_WORDS) > 1:
+        is_read = heading in READ or place == individual
+        if not is_read and len({word.casefold() for word in words} - NO_WORDS) > 1:
             added.append(heading)
     remedy = f"videos and animals belong in columns called {VIDEO} and individual"
     return f"without its column {listed(added)} ({remedy})" if added else ""

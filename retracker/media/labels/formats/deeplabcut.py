@@ -200,7 +200,7 @@ def _misnamed_tables(path: Path) -> str:
 
 
 def _may_be_edited_table(file: Path) -> bool:
-    has_predictions = file.name.startswith(("machinelabels", TRACKED)) or "DLC_" in file.name
+    has_predictions = file.name.startswith(("machinelabels", TRACKED)) or RESULT.match(file.name)
     return file.suffix.lower() in (".csv", ".xls", ".xlsx", ".ods", ".numbers") and not has_predictions
 
 

@@ -234,10 +234,10 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     x, y = sheet.place("x"), sheet.place("y")
     rows = list(sheet.rows())
     videos, unread = videos_of_rows(sheet, rows)
-    names = _of_tracks(rows, track, sheet.find("name"))
+    names = _of_tracks(rows, videos, track, sheet.find("name"))
     individual = sheet.find("individual")
     animals: Sequence[str | None] = (
-        [None] * len(rows) if individual is None else _of_tracks(rows, track, individual)
+        [None] * len(rows) if individual is None else _of_tracks(rows, videos, track, individual)
     )
     cells = {
         (stated, row.text(frame), animal, name, row.text(track))
@@ -266,14 +266,14 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     return in_fijis_order(LabelFile("Fiji's Manual Tracking", labels, remark), video)
 
 
-def _of_tracks(rows: list[Row], track: int, column: int | None) -> list[str]:
+def _of_tracks(rows: list[Row], videos: list[StoredVideo], track: int, column: int | None) -> list[str]:
     """Read an added column, which people may fill only in the first row of each track."""
-    latest: dict[str, str] = {}
+    latest: dict[tuple[StoredVideo, str], str] = {}
     cells = []
-    for row in rows:
+    for row, video in zip(rows, videos, strict=True):
         if row.text(column):
-            latest[row.text(track)] = row.text(column)
-        cells.append(latest.get(row.text(track), ""))
+            latest[video, row.text(track)] = row.text(column)
+        cells.append(latest.get((video, row.text(track)), ""))
     return cells
 
 

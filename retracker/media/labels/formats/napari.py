@@ -45,7 +45,7 @@ def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     *time, y, x = (sheet.place(f"axis-{n}") for n in range(len(axes)))
     part = sheet.find("label", "name")
     is_of_deeplabcut = "likelihood" in sheet.names
-    individual = sheet.find("id" if is_of_deeplabcut else "individual")
+    individual = sheet.find("id", "individual") if is_of_deeplabcut else sheet.find("individual")
 
     rows = list(sheet.rows())
     # A scale in time gives frames such as 2.9999.
@@ -62,7 +62,7 @@ def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     names = [row.text(part) for row in rows]
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = names if is_of_deeplabcut else parts_of(names, animals)
-    videos, unread = videos_of_rows(sheet, rows)
+    videos, unread = videos_of_rows(sheet, rows, individual)
     labels = [
         Label(
             name,
