@@ -96,6 +96,7 @@ earlier_weights:
   machine: x86 CPU
   columns: [weights, how they differ from `tiny`, AJ, delta_avg, OA]
   rows:
+    - ["`dino-v1`", "They are `dino` of releases 0.3.0 to 0.6.0: DINOv2 with the refiner of `tiny-v4`.", 75.6, 84.9, 93.9]
     - ["`tiny-v4`", "They are those of release 0.2.0, without turning and small objects.", 73.0, 83.3, 91.9]
     - ["`tiny-v3`", "They are slower, but a little better behind occluders.", 73.5, 83.4, 91.3]
     - ["`tiny-fast`", "They are slower despite their name, and may report a point as visible in an unrelated scene.", 72.7, 83.2, 91.5]

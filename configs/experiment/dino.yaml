@@ -1,5 +1,5 @@
 # @package _global_
-# The recipe of the weights `dino`: `tiny` stays as it is, and the layers that join DINOv2 to it learn from what needs meaning:
+# The recipe of the layers that join DINOv2 to `tiny` in the weights `dino`. `tiny` stays as it is, and they learn from what needs meaning:
 # long gaps, turning bodies, wide baselines, and model-labelled videos (retracker self-train label --frames 64, then labels=).
 defaults:
   - arena

@@ -8,12 +8,6 @@ defaults:
 ckpt: dino
 model:
   image_size: 448 # beside DINOv2, more pixels cost the CNN little
-  tracking: # as suits the refiner and the verifier of the weights `dino`
-    motion: {forget_occluders: true}
-    patches: {crop_at_border: false}
-    turning: {upright_bonus: 0.075, lost_probability: 0.2}
-    spots: {held_ncc: null}
-    visibility: {veto_odds: 4.0}
   backbone:
     dino:
       _target_: retracker.models.backbones.dino_join.DinoJoin

@@ -24,6 +24,7 @@ from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_probability
 from retracker.train import set_up_logs
 from retracker.training.callbacks import Preempted
+from retracker.training.graft import graft
 from retracker.training.interpolate import interpolate
 from retracker.training.parts import calibration as calibrate
 from retracker.training.parts import held_out
@@ -44,6 +45,7 @@ def run(args: Namespace) -> int | None:
         "convert": run_convert,
         "calibrate": run_calibrate,
         "interpolate": run_interpolate,
+        "graft": run_graft,
         "prune": run_prune,
         "choose": run_choose,
     }
@@ -149,6 +151,11 @@ def run_interpolate(args: Namespace) -> None:
     check_output(args.out)
     _, start = read_weights(args.start)
     write(interpolate(start, load_tracker(args.tuned), args.share, args.pretrained_share), args.out)
+
+
+def run_graft(args: Namespace) -> None:
+    check_output(args.out)
+    write(graft(load_tracker(args.base), load_tracker(args.donor)), args.out, half=args.half)
 
 
 def run_prune(args: Namespace) -> None:

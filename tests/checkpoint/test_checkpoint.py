@@ -214,7 +214,7 @@ def test_what_is_no_booster_is_refused_in_one_sentence(tmp_path):
 
 @pytest.mark.parametrize("name", checkpoint.packaged())
 def test_the_shipped_nets_load_by_name_are_small_and_described(name, from_hub):
-    if name == "dino":
+    if name.startswith("dino"):
         from_hub("facebook/dinov2-small")
     weights = resources.files("retracker") / "weights"
     net = load(name)

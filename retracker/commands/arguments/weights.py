@@ -16,6 +16,7 @@ ACTIONS = {
     "refiner": "train the refiner on its own long tracks, above all of animals",
     "distil": "train a faster network that tracks as a teacher does",
     "interpolate": "blend fine-tuned weights with those they started from",
+    "graft": "put the layers that some weights have learnt for DINOv2 on weights without them",
     "prune": "drop channels of the two finer feature levels",
     "choose": "say whether new weights are clearly better than old ones on held-out rendered clips",
 }
@@ -44,11 +45,12 @@ def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
         "refiner": _add_refiner,
         "distil": _add_distil,
         "interpolate": _add_interpolate,
+        "graft": _add_graft,
         "prune": _add_prune,
         "choose": _add_choose,
     }
     add_options[action](parser)
-    if action not in ("convert", "interpolate"):  # these run no network
+    if action not in ("convert", "interpolate", "graft"):  # these run no network
         add_device(parser)
     return parser.parse_args(words)
 
@@ -153,6 +155,14 @@ def _add_interpolate(parser: OneLineParser) -> None:
     add("out", type=Path, help=OUT)
     add("--share", type=float, default=0.7, help="of the way to the tuned weights" + DEFAULT)
     add("--pretrained-share", type=float, default=0.3, help="the same for pretrained layers" + DEFAULT)
+
+
+def _add_graft(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("base", help=f"{SOURCE}; the result has its tensors and settings")
+    add("donor", help="likewise, of model=dino; the result has its further layers and its working size")
+    add("out", type=Path, help=OUT)
+    _add_half(parser)
 
 
 def _add_prune(parser: OneLineParser) -> None:
