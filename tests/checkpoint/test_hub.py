@@ -14,6 +14,8 @@ from retracker.benchmarks.methods import load_method
 from retracker.configuration import compose_config
 
 FILES = ("/ada/net/resolve/main/tracker.safetensors", "/ada/net/resolve/v1/runs/other.safetensors")
+FILES += ("/ada/net/resolve/refs%2Fpr%2F1/tracker.safetensors", "/ada/net/resolve/my%2Fbranch/a.safetensors")
+FILES += ("/datasets/ada/clips/resolve/main/tracker.safetensors",)
 ERRORS = {"/ada/private/": "RepoNotFound", "/ada/gated/": "GatedRepo", "/v9/": "RevisionNotFound"}
 
 
@@ -55,7 +57,17 @@ def hub(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "address", ["hf://ada/net", "hf://ada/net/", "hf://ada/net@v1/runs/other.safetensors"]
+    "address",
+    [
+        "hf://ada/net",
+        "hf://ada/net/",
+        "hf://ada/net@v1/runs/other.safetensors",
+        "hf://models/ada/net",
+        "hf://datasets/ada/clips",
+        "hf://ada/net@refs/pr/1",
+        "hf://models/ada/net@refs/pr/1/tracker.safetensors",
+        "hf://ada/net@my%2Fbranch/a.safetensors",
+    ],
 )
 def test_an_address_loads_the_uploaded_weights(address):
     torch.testing.assert_close(retracker.load(address).state_dict(), small_net().state_dict())
@@ -78,6 +90,8 @@ def test_an_evaluation_does_not_ask_the_hub_for_each_video(hub):
     ("address", "advice"),
     [
         ("hf://ada", "expected hf://USER/NAME"),
+        ("hf://models/ada", "expected hf://USER/NAME"),
+        ("hf://ada/net@v1/typo", "as in hf://ada/net@v1/FILE"),
         ("hf://ada/private", "if it is private, log in"),
         ("hf://ada/gated", "ask for access"),
         ("hf://ada/net@v9", "no revision v9"),
