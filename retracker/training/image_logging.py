@@ -1,5 +1,5 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
-"""Callbacks that log validation images to TensorBoard: tracks, coarse heat maps, and matches."""
+"""Callbacks that log validation images: tracks, coarse heat maps, and matches."""
 
 from typing import Any
 
@@ -14,6 +14,7 @@ from retracker.losses.tracking import anchor_grid, follow_flow
 from retracker.media.image import animate
 from retracker.metrics.tracks import tracked
 from retracker.training.module import TrackingModule
+from retracker.training.wandb_logger import WandbLogger
 from retracker.types import Prediction, Queries, VideoSample
 from retracker.visualize.matches import draw_heat_map, draw_match_errors, draw_point_maps
 from retracker.visualize.panels import draw_side_by_side
@@ -41,8 +42,7 @@ class Pictures(pl.Callback):
         batch_idx: int,
         dataloader_idx: int = 0,
     ) -> None:
-        writer = writer_of(trainer)
-        if writer is None or batch_idx >= self.num_clips:
+        if writer_of(trainer) is None or batch_idx >= self.num_clips:
             return
         truth = batch.to("cpu")
         prediction: Prediction = outputs["prediction"].detach().to("cpu")
@@ -51,7 +51,7 @@ class Pictures(pl.Callback):
             comparison = draw_side_by_side(
                 video, prediction.tracks[0], prediction.visible[0], truth.tracks[0], truth.visible[0]
             )
-            add_animation(writer, f"tracks/{batch_idx}", comparison, trainer.global_step)
+            log_animation(trainer, f"tracks/{batch_idx}", comparison)
 
         last_frame = prediction.frames[-1]
         for point in range(min(self.num_points, truth.tracks.shape[2])):
@@ -60,7 +60,7 @@ class Pictures(pl.Callback):
             predicted_xy = last_frame.xy[0, point]
             true_xy = truth.tracks[0, -1, point]
             heat_map = draw_heat_map(video[-1], logits[:-1], last_frame.grid, dustbin, predicted_xy, true_xy)
-            writer.add_image(f"coarse/{batch_idx}/point{point}", heat_map, trainer.global_step)
+            log_image(trainer, f"coarse/{batch_idx}/point{point}", heat_map)
 
 
 class MatchPictures(pl.Callback):
@@ -89,8 +89,7 @@ class MatchPictures(pl.Callback):
         batch_idx: int,
         dataloader_idx: int = 0,
     ) -> None:
-        writer = writer_of(trainer)
-        if writer is None or batch_idx >= self.num_clips:
+        if writer_of(trainer) is None or batch_idx >= self.num_clips:
             return
         # The points that are queried in the first frame and visible in the last.
         points = (tracked(batch)[0, -1] & (batch.queries.frame[0] == 0)).nonzero()[:, 0]
@@ -102,7 +101,7 @@ class MatchPictures(pl.Callback):
 
         images = {"matches": matches, **map_pictures(pl_module, batch, self.grid)}
         for name, image in images.items():
-            writer.add_image(f"{name}/{batch_idx}", image, trainer.global_step)
+            log_image(trainer, f"{name}/{batch_idx}", image)
 
 
 def map_pictures(
@@ -137,9 +136,18 @@ def writer_of(trainer: pl.Trainer) -> SummaryWriter | None:
     return writer if isinstance(writer, SummaryWriter) and trainer.is_global_zero else None
 
 
-def add_animation(writer: SummaryWriter, tag: str, video: UInt8[Tensor, "T 3 H W"], step: int) -> None:
+def log_image(trainer: pl.Trainer, tag: str, image: UInt8[Tensor, "3 H W"]) -> None:
+    trainer.logger.experiment.add_image(tag, image, trainer.global_step)
+    if isinstance(trainer.logger, WandbLogger):
+        trainer.logger.log_image(tag, image, trainer.global_step)
+
+
+def log_animation(trainer: pl.Trainer, tag: str, video: UInt8[Tensor, "T 3 H W"]) -> None:
     """Log a video as an animated image, since ``SummaryWriter.add_video`` would need moviepy."""
     height, width = video.shape[-2:]
-    image = Summary.Image(height=height, width=width, colorspace=3, encoded_image_string=animate(video, FPS))
+    gif = animate(video, FPS)
+    image = Summary.Image(height=height, width=width, colorspace=3, encoded_image_string=gif)
     summary = Summary(value=[Summary.Value(tag=tag, image=image)])
-    writer._get_file_writer().add_summary(summary, step)
+    trainer.logger.experiment._get_file_writer().add_summary(summary, trainer.global_step)
+    if isinstance(trainer.logger, WandbLogger):
+        trainer.logger.log_animation(tag, gif, trainer.global_step)
