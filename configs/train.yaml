@@ -18,7 +18,7 @@ name: run # name of the output folder
 seed: 0
 resume: null # null, auto (the latest valid checkpoint in the output directory), or a path
 ckpt: null # fine-tune these weights: a packaged name, a path or hf://USER/NAME
-ckpt_skip: [] # layers that start anew instead, because you removed or resized them: [refiner.levels.*.motion]
+ckpt_skip: [] # layers that start as without ckpt, as after you removed or resized them: [refiner.levels.*.motion]
 train_only: [] # layers that learn, while all others are frozen: [refiner.levels.2]; none: all that the model trains
 pretrained: auto # initial backbone weights: auto, none, or a path
 check_backbone: true # try a backbone of your own on the CPU before the run

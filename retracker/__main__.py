@@ -67,7 +67,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     def run(overrides: Sequence[str]) -> int:
         # Under torchrun or SLURM the command itself reports the mistake, so that it is not restarted.
         if os.environ.keys().isdisjoint(("RANK", "SLURM_PROCID")):
-            compose_config(command, [word for word in overrides if word != EVERY])
+            compose_config(command, [word for word in overrides if word != EVERY], strict=True)
         return import_command(f"retracker.{command}").main(overrides)
 
     return run_command(run, rest)

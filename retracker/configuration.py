@@ -2,27 +2,44 @@
 
 import io
 import re
+import shlex
 import sys
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import redirect_stdout, suppress
+from contextlib import redirect_stdout
 from importlib.metadata import entry_points
 from importlib.util import find_spec
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+import yaml
 from hydra import compose, initialize_config_dir
 from hydra.core.global_hydra import GlobalHydra
+from hydra.core.override_parser.overrides_parser import OverridesParser
 from hydra.core.override_parser.types import Quote, QuotedString
-from hydra.errors import ConfigCompositionException, HydraException, InstantiationException
+from hydra.errors import (
+    ConfigCompositionException,
+    HydraException,
+    InstantiationException,
+    OverrideParseException,
+)
 from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
 from retracker.data.availability import describe_faults, readers_of, sources_of, unusable_sources
 from retracker.host import FAILURE, MISTAKE, Outage
-from retracker.options import OneLineParser, did_you_mean
+from retracker.options import OneLineParser
+from retracker.overrides import (
+    dotted,
+    is_referred_to,
+    is_within,
+    stated_keys,
+    suggestion,
+    unbuilt_sections,
+    unknown_keys,
+)
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
 CONFIGS_GROUP = "retracker.configs"  # entry points: folders of yaml files in other packages
@@ -44,6 +61,12 @@ NESTED_GROUPS = MappingProxyType(
             "+debug",
         ),
         "eval": ("backbone@model.backbone", "descriptor@model.descriptor"),
+    }
+)
+SEVERAL_RUNS = MappingProxyType(  # in place of Hydra's --multirun
+    {
+        "train": "to train with several, run `bash scripts/sweep.sh EXPERIMENT KEY=A,B ...` in a clone",
+        "eval": f"to evaluate with several, run the command once for each, or use {EVERY} or baselines=[A,B]",
     }
 )
 
@@ -87,35 +110,122 @@ def config_files(group: str) -> dict[str, Path]:
     return dict(sorted(files.items()))
 
 
-def compose_config(name: str, overrides: Sequence[str]) -> DictConfig:
+def compose_config(name: str, overrides: Sequence[str], *, strict: bool = False) -> DictConfig:
     """Compose ``<name>.yaml`` with Hydra overrides such as ``model=tiny`` or ``data.batch_size=2``.
 
     Raises Hydra's and OmegaConf's errors for an unknown group or key or a malformed override, and HelpAsked
-    for --help and, as Hydra's own commands, for --cfg, --resolve and --package.
+    for --help and, as Hydra's own commands, for --cfg, --resolve and --package. With ``strict``, as in the
+    commands, it raises ValueError for a key that ReTracker does not read and that no other key refers to.
     """
-    if any(word.startswith("-") for word in overrides):
-        raise HelpAsked(_help(name, overrides))
     tracking = "tracking." if name == "eval" else "model.tracking."
     # The settings of the stages are not repeated in yaml; users need not know that they add a key.
     overrides = [f"++{word}" if word.startswith(tracking) else word for word in overrides]
-    try:
-        cfg = _compose(name, overrides)
-    except ConfigCompositionException as error:
-        for key in re.findall("Could not override '(.+?)'", str(error)):
-            others = [word for word in overrides if not word.startswith(key)]
-            with suppress(HydraException):  # another mistake, which is reported after this one is corrected
-                known = dotted(OmegaConf.to_container(_compose(name, others)))
-                error.add_note(did_you_mean(key, [each for each, _ in known]))
-        raise
-    groups = [path.name for path in config_dir().iterdir() if path.is_dir()]
-    for override in overrides:
-        added = re.match(r"\+(\w+)=", override)
-        if added and added[1] not in groups and (hint := did_you_mean(added[1], groups)):
-            raise ValueError(f"+{added[1]}: there is no such group{hint}")
+    if any(word.startswith("-") for word in overrides):
+        raise HelpAsked(_help(name, overrides))
+    cfg = _compose_checked(name, overrides, strict=strict)
     OmegaConf.resolve(cfg)
     if missing := OmegaConf.missing_keys(cfg):
         raise ValueError(f"{name}: give a value for each of {', '.join(sorted(missing))}")
     return cfg
+
+
+def _compose_checked(name: str, overrides: Sequence[str], *, strict: bool) -> DictConfig:
+    """Compose without resolving. Hydra's advice is replaced where it would lead to the next refusal."""
+    for word in overrides:
+        _check_syntax(name, word)
+    try:
+        cfg = _compose(name, overrides)
+    except ConfigCompositionException as error:
+        for key in re.findall("Could not override '(.+?)'", str(error)):
+            if key in stated_keys(overrides):
+                raise ConfigCompositionException(_advice_for_absent(name, overrides, key)) from None
+        raise
+    for key in _unread_keys(name, cfg, overrides) if strict else ():
+        raise ValueError(f"{key}: nothing in this run reads this key{_suggestion(name, cfg, key)}")
+    return cfg
+
+
+def _check_syntax(name: str, word: str) -> None:
+    """Raise Hydra's error, with its remedy, for a value that needs quotes or that asks for a sweep."""
+    key, _, value = word.partition("=")
+    as_text = shlex.quote(f"{key}={QuotedString(value, Quote.double).with_quotes()}")
+    try:
+        [override] = OverridesParser.create().parse_overrides([word])
+    except OverrideParseException:
+        if not re.fullmatch(r"\+*[\w.]+", key) or value.startswith(("[", "{", "'", '"')):
+            raise
+        message = f"{word}: Hydra needs quotes around such a value: write {as_text}"
+        raise OverrideParseException(word, message) from None
+    if override.is_sweep_override():
+        raise ConfigCompositionException(
+            f"{word}: a run takes one value; {SEVERAL_RUNS[name]}. "
+            f"A list needs brackets, and text with a comma needs quotes: {as_text}"
+        )
+
+
+def _advice_for_absent(name: str, overrides: Sequence[str], key: str) -> str:
+    """What to say of an override whose key or group the configuration lacks."""
+    with_plus = [f"+{word}" if word.startswith(f"{key}=") else word for word in overrides]
+    cfg = _compose_checked(name, with_plus, strict=False)  # another mistake is reported first
+    hint = _suggestion(name, cfg, key)
+    if any(is_within(key, unread) for unread in _unread_keys(name, cfg, with_plus)):
+        return f"{key}: there is no such key{hint}"
+    section, _, argument = key.rpartition(".")
+    if not section or "@" in key:
+        return f"{key}: is not in the configuration yet; add it with +{key}=VALUE"
+    return f"{key}: there is no such key{hint or '.'} Only if {section} takes {argument}, add it with a plus"
+
+
+def _unread_keys(name: str, cfg: DictConfig, overrides: Sequence[str]) -> Iterator[str]:
+    """The keys of an unresolved configuration that neither the code nor an interpolation reads."""
+    config: Any = OmegaConf.to_container(cfg)
+    stated = stated_keys(overrides)
+    yield from (key for key in stated if is_within(key, "hydra") and key != "hydra.searchpath")
+    for section in unbuilt_sections(config):  # an experiment may have values for parts that are left out
+        yield from (key for key in stated if is_within(key, section))
+    for unknown in unknown_keys(config, _known_keys(name, config)):
+        if is_referred_to(unknown, config):
+            continue
+        if by_user := [key for key in stated if is_within(key, unknown)]:
+            yield from by_user
+        elif not is_referred_to(unknown, _all_yaml()):  # it may be for a dataset that this run has replaced
+            yield unknown
+
+
+def _all_yaml() -> list[str]:
+    """The text of every yaml file that a run could choose."""
+    folders = [config_dir(), *package_config_dirs()]
+    return [file.read_text("utf-8", "replace") for folder in folders for file in folder.rglob("*.yaml")]
+
+
+def _known_keys(name: str, config: Mapping) -> dict:
+    """The keys that the code reads by name, as the files that define them have them."""
+
+    def read(file: str) -> dict:
+        return yaml.safe_load((config_dir() / f"{file}.yaml").read_text("utf-8"))
+
+    known = dict.fromkeys(_groups(name)) | read(name) | {"paths": read("paths/default")}
+    if name == "train":
+        known["tracking"] = dict.fromkeys(read("tracking/full"))
+    if "first_round" in config:
+        known |= read("experiment/detector") | {"data": read("data/labelled_frames"), "thresholds": None}
+    return known
+
+
+def _suggestion(name: str, cfg: DictConfig, key: str) -> str:
+    config: Any = OmegaConf.to_container(cfg)
+    unread = [*unbuilt_sections(config), *_unread_keys(name, cfg, [])]
+    keys = [each for each, _ in dotted(config) if not any(is_within(each, other) for other in [key, *unread])]
+    if key.startswith("part.") and any(is_within(key, section) for section in unread):
+        return "; only the parts in part=[...] are fitted"
+    groups = [group.removeprefix("+") for group in (*_groups(name), *NESTED_GROUPS[name])]
+    return suggestion(key, [*keys, *groups])
+
+
+def _groups(name: str) -> list[str]:
+    """The groups in the defaults list of ``<name>.yaml``."""
+    defaults = OmegaConf.load(config_dir() / f"{name}.yaml").defaults
+    return [next(iter(entry)) for entry in defaults if entry != "_self_"]
 
 
 def _compose(name: str, overrides: Sequence[str]) -> DictConfig:
@@ -157,26 +267,23 @@ def build_data(cfg: Any) -> Any:
         raise FileNotFoundError(describe_faults(cfg, faults)) from None
 
 
-def dotted(config: object, prefix: str = "") -> Iterator[tuple[str, object]]:
-    """Every key of nested mappings, such as data.batch_size, with its value."""
-    for key, value in config.items() if isinstance(config, Mapping) else ():
-        yield f"{prefix}{key}", value
-        yield from dotted(value, f"{prefix}{key}.")
-
-
 def _help(name: str, words: Sequence[str]) -> str:
     """The output of --help or --cfg."""
     parser = OneLineParser(prog=f"retracker {name}", add_help=False)
     parser.add_argument("-h", "--help", action="store_true")
     parser.add_argument("-c", "--cfg", choices=("job", "hydra", "all"))
+    parser.add_argument("-m", "--multirun", action="store_true")
     parser.add_argument("--resolve", action="store_true")
     parser.add_argument("-p", "--package")
     parser.add_argument("overrides", nargs="*")
     asked = parser.parse_intermixed_args(words)
     if asked.help:
         return help_text(name)
+    if asked.multirun:
+        raise ValueError(f"--multirun: a run takes one value for each key; {SEVERAL_RUNS[name]}")
     if asked.cfg is None:
         parser.error("--resolve and --package: are for --cfg")
+    _compose_checked(name, asked.overrides, strict=True)
     what = (name, _with_search_path(asked.overrides), asked.cfg, asked.package, asked.resolve)
     with initialize_config_dir(str(config_dir()), version_base="1.3"), redirect_stdout(io.StringIO()) as text:
         hydra = GlobalHydra.instance().hydra
@@ -191,15 +298,14 @@ def _help(name: str, words: Sequence[str]) -> str:
 def help_text(name: str) -> str:
     """The groups of ``<name>.yaml`` with their choices, and its own keys."""
     path = config_dir() / f"{name}.yaml"
-    groups = [next(iter(entry)) for entry in OmegaConf.load(path).defaults if entry != "_self_"]
     choices = []
-    for group in [*groups, *NESTED_GROUPS[name]]:
+    for group in [*_groups(name), *NESTED_GROUPS[name]]:
         files = config_files(group.removeprefix("+").partition("@")[0])
         choices.append(f"  {group}={'|'.join(files)}")
     lines = path.read_text("utf-8").splitlines()
     return "\n".join(
         [f"usage: retracker {name} [group=choice] [key=value] ... [--cfg job]", "", "groups:", *choices]
-        + ["", "keys, also those of a group (data.batch_size=2); +key=value adds a new one:"]
+        + ["", "keys, also those of a group (data.batch_size=2); +key=value adds one that a class takes:"]
         + [f"  {line}" for line in lines[lines.index("") + 1 :]]
     )
 

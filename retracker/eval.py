@@ -108,7 +108,7 @@ def synchronised() -> Iterator[None]:
 def command(overrides: Sequence[str]) -> None:
     """One benchmark, or all that are found."""
     given = [override for override in overrides if override != EVERY]
-    cfg = compose_config("eval", given)
+    cfg = compose_config("eval", given, strict=True)
     check_settings(cfg)
     for override in given if cfg.ckpt != UNTRAINED else ():
         key = override.lstrip("+~").partition("=")[0].rpartition("@")[2]

@@ -22,6 +22,7 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
+from retracker.heartbeat import note_phase
 from retracker.media.files import write_text
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
@@ -48,6 +49,9 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     if finished.exists() and tracker.exists() and finished.read_text("utf-8") == digest_of_bytes(tracker):
         return tracker
 
+    if cfg.train_network:
+        log.info("fitting the tracker's other parts, which takes minutes or more; finish=false skips this")
+    note_phase("preparing the parts")
     selection = build_selection(cfg)
     fitting = fitting_of(cfg, folder / "unfinished", log.info)
     folder.mkdir(parents=True, exist_ok=True)
@@ -59,6 +63,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     net = reconfigured(net, {"most_enlarged": start.most_enlarged})
     (tracker.parent / VERDICTS).unlink(missing_ok=True)
     if selection is not None:
+        note_phase("scoring the tracker with and without each stage")
         selected = selection(net, start, fitting)
         write_verdicts(selected, tracker.parent / VERDICTS)
         net = selected.net
@@ -155,6 +160,7 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
     with without_announcements():
         for number, (name, part) in list(enumerate(parts.items()))[num_done:]:
             log.info("part %d of %d: %s", number + 1, len(parts), name)
+            note_phase(f"fitting the {name}")
             net = part(net, fitting)
             save_safetensors(net, net.config, results[number])
             for earlier in results[:number]:

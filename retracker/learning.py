@@ -21,7 +21,7 @@ import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig, ListConfig, OmegaConf
 
-from retracker.configuration import compose_config, dotted, quoted, to_dict
+from retracker.configuration import compose_config, quoted, to_dict
 from retracker.cpu.threads import keep_to_quota
 from retracker.defaults import usual_defaults
 from retracker.detection.detector import Detector, read_detector
@@ -36,6 +36,7 @@ from retracker.devices import best_device
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels.records import Label, StoredVideo
+from retracker.overrides import dotted
 from retracker.progress import share_bar, with_progress, write_line
 from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.snapshot import digest_of_tensors
@@ -342,7 +343,7 @@ def composed(arguments: Sequence[str]) -> DictConfig:
             return list(map(restored, value))
         return Path(value.replace(DOLLAR, "$")) if isinstance(value, str) and DOLLAR in value else value
 
-    return DictConfig(restored(to_dict(compose_config("train", arguments))))
+    return DictConfig(restored(to_dict(compose_config("train", arguments, strict=True))))
 
 
 def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None) -> str:

@@ -16,6 +16,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.progress import BarColumn, MofNCompleteColumn, Progress
 
+from retracker.heartbeat import note_output, note_progress
+
 LINE_EVERY = 30.0  # s, where there is no terminal for a bar
 WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
 CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
@@ -98,9 +100,7 @@ def progress_bar(
                 started = now
             else:
                 rate = (done - WARM_UP) / max(now - started, 1e-9)
-                seconds = max(0, (total or 0) - earlier - done) / rate
-                left = f", {timedelta(seconds=round(seconds))} left" if total else ""
-                speed = f"{rate:.1f} {unit}/s{left}"
+                speed = describe_speed(rate, unit, total - earlier - done if total else None)
             remark = ""
             if stage is not None:
                 timed = max(0, done - WARM_UP)
@@ -108,12 +108,19 @@ def progress_bar(
                     Measurement(stage, total or 0, earlier + done, timed, now - started, has_bar)
                 )
             progress.update(task, advance=1, speed=speed + remark)
+            count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
+            note_progress(f"{title}: {count}")
             if not has_bar and now - reported >= LINE_EVERY:
-                count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
                 write_line(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
                 reported = now
 
         yield step
+        note_progress("")
+
+
+def describe_speed(rate: float, unit: str, num_left: int | None) -> str:
+    left = "" if num_left is None else f", {timedelta(seconds=round(max(0, num_left) / rate))} left"
+    return f"{rate:.1f} {unit}/s{left}"
 
 
 @contextmanager
@@ -158,3 +165,4 @@ def write_line(stream: TextIO, line: str) -> None:
     with suppress(OSError):  # a closed pipe or a full log must not cost the work
         stream.write(f"{line}\n")
         stream.flush()
+    note_output()

@@ -19,7 +19,7 @@ import shlex
 import shutil
 import warnings
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from math import inf
 from pathlib import Path
 from typing import Any
@@ -39,7 +39,6 @@ from retracker.checkpoint import (
     load_backbone_weights,
     load_booster,
     read_torch,
-    read_weights,
 )
 from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.pretrained import caching_in, external_parts
@@ -51,13 +50,13 @@ from retracker.configuration import (
     RunFailed,
     build_data,
     compose_config,
-    dotted,
     quoted,
     run_command,
     to_dict,
 )
 from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
+from retracker.heartbeat import heartbeat, note_phase
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
 from retracker.launch import DATE, REQUEUES
 from retracker.launch.backbone_check import check_own_backbone
@@ -70,13 +69,21 @@ from retracker.launch.trainer import reporting as reporting
 from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
+from retracker.overrides import dotted, stated_keys
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
 from retracker.training.cost import Launch
-from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from, train_only
+from retracker.training.fine_tuning import (
+    UNTRAINED_STEM,
+    UNTRAINED_VERIFIER,
+    config_from,
+    start_from,
+    train_only,
+)
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
+from retracker.training.overruled import check_parts_alone, check_start
 from retracker.training.pilot import Pilot
 from retracker.training.real_videos import RealVideoValidation
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
@@ -98,14 +105,18 @@ IGNORED_WARNINGS = (
 )
 
 
-def train(cfg: DictConfig) -> pl.Trainer:
-    """Train to ``trainer.max_steps``; returns the trainer."""
+def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
+    """Train to ``trainer.max_steps``; returns the trainer. ``stated`` are the keys of the command line."""
     set_up_process(cfg)
     check_own_backbone(cfg)
     resume = checkpoint_to_resume(cfg)
+    note_phase("opening the datasets")
     data = build_data(cfg)
+    note_phase("loading the weights")
     module = build_module(cfg, fresh=resume is None, resume=resume)
     check_kinds({"model": type(module.net), "data": type(data)})
+    check_start(cfg, module, resume, stated)
+    note_phase("reading the validation videos")
     if will_finish(cfg, module.net):
         finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
         finishing.build_selection(cfg)
@@ -114,12 +125,8 @@ def train(cfg: DictConfig) -> pl.Trainer:
     keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
     output_dir = Path(cfg.paths.output_dir)
     if trainer.is_global_zero:
-        output_dir.mkdir(parents=True, exist_ok=True)
-        OmegaConf.save(cfg, output_dir / "config.yaml")
-        log.info("data: %s", data.stream.describe())
-        for use in cache_uses(cfg.data):
-            log.info("cache: %s", use.describe())
-        log.info("each launch: %s", describe_launch(launch_of(cfg)))
+        describe_run(cfg, data)
+    note_phase("training the network")
     try:
         with recorded(output_dir, os.environ, trainer.global_rank):
             trainer.fit(module, data, ckpt_path=resume, weights_only=True)
@@ -129,6 +136,17 @@ def train(cfg: DictConfig) -> pl.Trainer:
         explain_error(error, data, cfg)
         raise
     return trainer
+
+
+def describe_run(cfg: DictConfig, data: StreamModule) -> None:
+    """Save the configuration, and log what the run trains on."""
+    output_dir = Path(cfg.paths.output_dir)
+    output_dir.mkdir(parents=True, exist_ok=True)
+    OmegaConf.save(cfg, output_dir / "config.yaml")
+    log.info("data: %s", data.stream.describe())
+    for use in cache_uses(cfg.data):
+        log.info("cache: %s", use.describe())
+    log.info("each launch: %s", describe_launch(launch_of(cfg)))
 
 
 def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
@@ -232,11 +250,13 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
     """``cfg.model``, with what the weights that it starts from decide."""
     model = to_dict(cfg.model)
     stored = {}
+    if fresh and cfg.get("ckpt_skip") and (cfg.ckpt is None or not is_tracker(model)):
+        raise ValueError("ckpt_skip: names layers of the tracker in ckpt=, and this run starts from none")
     if resume is not None:
         checkpoint: Any = read_torch(Path(resume), mmap=True)
         stored = as_trained(checkpoint["net_config"], checkpoint)
     elif fresh and cfg.ckpt is not None and is_tracker(model):
-        stored, _ = read_weights(str(cfg.ckpt), cfg.pretrained)
+        return config_from(model, str(cfg.ckpt), cfg.ckpt_skip, cfg.pretrained, Path(cfg.paths.cache_dir))
     elif fresh:
         model = with_variant_of_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
     if not stored and "tracking" in cfg:  # the saved configurations of 0.3.0 have no preset
@@ -246,12 +266,13 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
 
 def init_weights(net: nn.Module, cfg: DictConfig) -> None:
     """Load all weights from ``ckpt``, or those of the backbone from ``pretrained``."""
+    cache_dir = Path(cfg.paths.cache_dir)
     if cfg.ckpt is not None:
         log.info("weights: %s", cfg.ckpt)
         if isinstance(net, FeatureBooster):
             fill(net, load_booster(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
         else:
-            start_from(net, to_dict(cfg.model), str(cfg.ckpt), skip=cfg.ckpt_skip, pretrained=cfg.pretrained)
+            start_from(net, to_dict(cfg.model), str(cfg.ckpt), cfg.ckpt_skip, cfg.pretrained, cache_dir)
     elif isinstance(net, ReTracker) and net.verifier is not None:
         raise ValueError(UNTRAINED_VERIFIER)
     elif cfg.pretrained == "none":
@@ -266,7 +287,7 @@ def init_weights(net: nn.Module, cfg: DictConfig) -> None:
         init_identity(net)
         log.info("the booster starts as the identity (pretrained=none: random)")
     else:
-        log.info("backbone: %s", load_backbone_weights(net, cfg.pretrained, Path(cfg.paths.cache_dir)))
+        log.info("backbone: %s", load_backbone_weights(net, cfg.pretrained, cache_dir))
 
 
 def check_kinds(parts: Mapping[str, type]) -> None:
@@ -331,13 +352,15 @@ def run(arguments: Sequence[str]) -> None:
     date = run_id(os.environ)
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
-    cfg = compose_config("train", arguments)
-    if cfg.pilot_minutes is not None:
-        code = run_pilot(cfg, arguments)
-    elif "first_round" in cfg:  # +experiment=detector
-        code = train_detector(cfg, arguments)
-    else:
-        code = start_or_resume(cfg, arguments)
+    cfg = compose_config("train", arguments, strict=True)
+    set_up_logs()
+    with heartbeat() if rank_zero_only.rank == 0 else nullcontext():
+        if cfg.pilot_minutes is not None:
+            code = run_pilot(cfg, arguments)
+        elif "first_round" in cfg:  # +experiment=detector
+            code = train_detector(cfg, arguments)
+        else:
+            code = start_or_resume(cfg, arguments)
     if code:
         sys.exit(code)
 
@@ -351,7 +374,9 @@ def start_or_resume(cfg: DictConfig, arguments: Sequence[str]) -> int:
         cfg = compose_config("train", arguments)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
     with caching_in(Path(cfg.paths.cache_dir)):
-        return fit_parts_alone(cfg) if is_parts_alone else train_and_finish(fitted_to_gpus(cfg, arguments))
+        if is_parts_alone:
+            return fit_parts_alone(cfg, stated_keys(arguments))
+        return train_and_finish(fitted_to_gpus(cfg, arguments), stated_keys(arguments))
 
 
 def fitted_to_gpus(cfg: DictConfig, arguments: Sequence[str], num_processes: int | None = None) -> DictConfig:
@@ -403,9 +428,11 @@ def run_pilot(cfg: DictConfig, arguments: Sequence[str]) -> int:
     states = folder / "states"  # not where a run looks for checkpoints, even if the pilot is killed
     if "checkpoints" in cfg.callbacks:
         cfg.callbacks.checkpoints.directory = str(states)
+    if cfg.logger and "mode" in cfg.logger:  # W&B would keep a run whose folder is gone
+        cfg.logger.mode = "disabled"
     try:
         with caching_in(Path(cfg.paths.cache_dir)):
-            trainer = train(cfg)
+            trainer = train(cfg, stated_keys(arguments))
     finally:
         shutil.rmtree(states, ignore_errors=True)  # the other files tell of a failure
     trainer.strategy.barrier()
@@ -434,6 +461,7 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
     if place(os.environ).launcher != ALONE:
         raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
     set_up_process(cfg)
+    note_phase("learning the detector")
     listener = learning.Listener(say=say, inform=say, show=print_overview)
     try:
         detector, folder = learning.learn_in(None, [], None, None, listener, arguments)
@@ -443,9 +471,9 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
     return 0
 
 
-def train_and_finish(cfg: DictConfig) -> int:
+def train_and_finish(cfg: DictConfig, stated: Sequence[str] = ()) -> int:
     """Train the network and, if it has reached its last step, make a tracker of it; returns the exit code."""
-    trainer = train(cfg)
+    trainer = train(cfg, stated)
     module = trainer.lightning_module
     if trainer.is_global_zero:
         print_outcome(trainer, Path(cfg.paths.output_dir))
@@ -457,7 +485,7 @@ def train_and_finish(cfg: DictConfig) -> int:
     return finish(cfg, trainer, lambda: net_as_shipped(module))
 
 
-def fit_parts_alone(cfg: DictConfig) -> int:
+def fit_parts_alone(cfg: DictConfig, stated: Sequence[str] = ()) -> int:
     """Make a tracker of the weights ``ckpt``, whatever their model; returns the exit code."""
     if cfg.ckpt is None:
         raise ValueError("train_network=false: ckpt= must name the weights to fit parts to")
@@ -467,10 +495,12 @@ def fit_parts_alone(cfg: DictConfig) -> int:
             f"{tracker}: is of another run; choose another folder with paths.output_dir=<folder>"
         )
     set_up_process(cfg)
+    net = load_tracker(str(cfg.ckpt))
+    check_parts_alone(cfg, net.config, stated)
     trainer = build_trainer(cfg, [], logger=False)
     if place(os.environ).launcher != ALONE:  # its other processes must be able to wait for the first
         trainer.strategy.setup_environment()
-    return finish(cfg, trainer, lambda: load_tracker(str(cfg.ckpt)))
+    return finish(cfg, trainer, lambda: net)
 
 
 def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker]) -> int:

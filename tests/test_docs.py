@@ -84,7 +84,7 @@ def options(command: str, *action: str) -> set[str]:
 
 @cache
 def compose_once(command: str, *words: str) -> None:
-    compose_config(command, words)
+    compose_config(command, words, strict=True)
 
 
 @cache

@@ -14,9 +14,10 @@ PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
 # From the bottom up: a module imports from its own layer and from those below it, never from those above.
 LAYERS = {
-    "shared": "types ranges defaults devices host progress options geometry media results visualize",
+    "shared": "types ranges defaults devices host heartbeat progress options "
+    "geometry media results visualize",
     "tracker": "models stages tracking matching cpu checkpoint weights export legacy",
-    "framework": "configuration data losses metrics training benchmarks labelling launch finishing",
+    "framework": "configuration overrides data losses metrics training benchmarks labelling launch finishing",
     "applications": "detection learning commands demo napari train eval __init__ __main__",
 }
 HEIGHTS = {name: height for height, names in enumerate(LAYERS.values()) for name in names.split()}

@@ -29,7 +29,7 @@ from preflight_data import check_sources
 from torch import distributed, multiprocessing
 
 from retracker.checkpoint import read_weights
-from retracker.checkpoint.building import build_outline, is_tracker
+from retracker.checkpoint.building import build_backbone, build_outline, is_tracker
 from retracker.checkpoint.pretrained import caching_in
 from retracker.checkpoint.registers import fetch_pretrained
 from retracker.commands.arguments import OneLineParser
@@ -51,6 +51,7 @@ from retracker.launch.place import (
     uses_gpu,
 )
 from retracker.train import clips_per_step, fitted_to_gpus
+from retracker.training.fine_tuning import not_skipped, parts_to_load
 
 OK, WARNING, FAILURE = "ok", "warning", "FAILURE"
 GIGABYTE = 2**30
@@ -104,7 +105,7 @@ def run(words: Sequence[str]) -> None:
     here, date = place(os.environ), run_id(os.environ)
     if date is not None:
         os.environ[DATE] = date
-    cfg = compose_config("train", overrides := overrides or ["+experiment=tracking"])
+    cfg = compose_config("train", overrides := overrides or ["+experiment=tracking"], strict=True)
     plan = plan_of(cfg, here, arguments.processes)
     findings, nodes = list(check_machine(plan)), []
     if all(finding.level != FAILURE for finding in findings):
@@ -333,7 +334,10 @@ def check_weights(cfg: DictConfig) -> Finding:
     try:
         if cfg.ckpt is not None and not resumes:
             with caching_in(cache_dir):
-                read_weights(str(cfg.ckpt), cfg.pretrained)
+                _, tensors = read_weights(str(cfg.ckpt), cfg.pretrained)
+            if cfg.ckpt_skip:
+                taken = not_skipped(tensors, cfg.ckpt_skip)
+                fresh = any(parts_to_load(build_backbone(model["backbone"]), taken))
             files.append(cfg.ckpt)
         if cfg.pretrained != "none":
             files += fetch_pretrained(model, cfg.pretrained, cache_dir, fresh=fresh).values()

@@ -131,6 +131,22 @@ def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) 
     return files
 
 
+def find_part(backbone: Backbone, part: WeightTarget, source: str, cache_dir: Path | None) -> Path | None:
+    """As ``find_weights``, for one part: ``source`` may hold another, and no other is downloaded."""
+    cache_dir = cache_dir or _default_cache()
+    targets = backbone.weight_targets() + backbone.external_targets()
+    given = {} if source == "auto" else _given(targets, source, cache_dir)
+    return given.get(part.name) or find_weights([part], "auto", cache_dir).get(part.name)
+
+
+def fitting_tensors(target: WeightTarget, path: Path) -> dict[str, Tensor]:
+    """As ``converted``, for a part in which some layers are new or resized; ValueError if nothing fits."""
+    own = target.module.state_dict()
+    state = target.convert(read_state(path))
+    fitting = {key: x for key, x in state.items() if key in own and x.shape == own[key].shape}
+    return fitting or converted(target, path)
+
+
 def released_tensors(target: WeightTarget, source: str) -> tuple[Path, dict[str, Tensor]]:
     """Find the file of a published part in a ``source`` other than ``none``, and read its tensors."""
     file = find_weights([target], source, _default_cache())[target.name]

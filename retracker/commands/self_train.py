@@ -84,13 +84,13 @@ def label_train_compare(arguments: Namespace) -> int:
 
 
 def model_for(ckpt: str) -> list[str]:
-    """The choice of model that some weights need, if the default does not fit them."""
+    """The model that some weights need, if the default does not fit them; they keep their settings."""
     stored, _ = checkpoint.read_weights(ckpt)
-    return ["model=dino"] if stored.get("backbone", {}).get("dino") else []
+    return ["model=dino", "~model.tracking"] if stored.get("backbone", {}).get("dino") else []
 
 
 def check_overrides(overrides: Sequence[str]) -> None:
-    compose_config("train", overrides)
+    compose_config("train", overrides, strict=True)
 
 
 def label(arguments: Namespace, out: Path) -> None:

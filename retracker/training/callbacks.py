@@ -23,6 +23,7 @@ from torch import distributed
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
+from retracker.heartbeat import note_progress
 from retracker.host import HUNG, MEGABYTE, free_space, signals
 from retracker.legacy.checkpoints import monitored_the_same
 from retracker.training.module import of_all_ranks
@@ -363,6 +364,12 @@ class ProgressBar(pl.Callback):
         )
         self._progress.add_task("", total=trainer.max_steps, completed=trainer.global_step)
         self._progress.start()
+
+    def on_train_batch_start(self, trainer: pl.Trainer, *_: object) -> None:
+        note_progress(f"step {trainer.global_step + 1} of {trainer.max_steps}")
+
+    def on_validation_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        note_progress(f"validating after step {trainer.global_step}")
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:
         if (batch_idx + 1) % trainer.accumulate_grad_batches:

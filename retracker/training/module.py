@@ -5,7 +5,7 @@ import logging
 import random
 import zlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -23,6 +23,7 @@ from retracker.checkpoint.packages import packages_of
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.training.optimisation import Optimisation
+from retracker.training.optimiser_state import with_hyperparameters
 from retracker.training.turning import TurnTemplates
 from retracker.types import Prediction, Queries, VideoSample
 
@@ -140,7 +141,9 @@ class NetModule(pl.LightningModule, ABC):
     def on_load_checkpoint(self, checkpoint: dict) -> None:
         self.average.restore(checkpoint["ema_state_dict"], checkpoint["ema_updates"])
         self.guard.in_a_row = checkpoint["refused_in_a_row"]
-        adapt_schedule(checkpoint, step_size(self.trainer), self.optimisation.factor)
+        size = step_size(self.trainer)
+        adapt_progress(checkpoint, size)
+        checkpoint |= with_hyperparameters(checkpoint, *self.optimisation(self.net, size.clips))
 
 
 @dataclass(frozen=True)
@@ -374,8 +377,8 @@ def keep_global_batch(trainer: pl.Trainer, clips: int | None, batch_size: int) -
         trainer.val_check_interval *= trainer.accumulate_grad_batches
 
 
-def adapt_schedule(checkpoint: dict, now: StepSize, rate_factor: Callable[[int], float]) -> None:
-    """Convert a checkpoint to another step size: its count of batches, and its learning rates."""
+def adapt_progress(checkpoint: dict, now: StepSize) -> None:
+    """Convert a checkpoint's count of batches to another step size."""
     before = StepSize(**checkpoint["step_size"]) if "step_size" in checkpoint else now
     loop = checkpoint["loops"]["fit_loop"]
     progress = loop["epoch_loop.batch_progress"]
@@ -389,9 +392,3 @@ def adapt_schedule(checkpoint: dict, now: StepSize, rate_factor: Callable[[int],
         if before.accumulate != now.accumulate:
             done = done // before.accumulate * now.accumulate
         counts.update(ready=done, started=done, processed=done, completed=done - closing)
-    factor = rate_factor(now.clips) / rate_factor(before.clips)
-    for group in (group for state in checkpoint["optimizer_states"] for group in state["param_groups"]):
-        group.update({name: group[name] * factor for name in ("lr", "initial_lr") if name in group})
-    for schedule in checkpoint["lr_schedulers"]:
-        for name in ("base_lrs", "_last_lr"):
-            schedule[name] = [rate * factor for rate in schedule[name]]

@@ -1,6 +1,8 @@
 """The optimiser and its learning-rate schedule; SOAP, an optimiser that torch lacks."""
 
+import inspect
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from math import cos, pi
 from typing import Any
 
@@ -30,6 +32,8 @@ class Optimisation:
     ) -> None:
         if lr_batch is not None and lr_batch < 1:
             raise ValueError(f"optim: lr_batch is a number of clips, or null, got {lr_batch}")
+        for factory in (optimizer, schedule):
+            check_keywords(factory)
         self.optimizer, self.schedule, self.backbone_lr_scale = optimizer, schedule, backbone_lr_scale
         self.lr_batch, self.lr_batch_power = lr_batch, lr_batch_power
 
@@ -55,6 +59,17 @@ class Optimisation:
         for group, (is_pretrained, _) in zip(optimizer.param_groups, groups, strict=True):
             group["lr"] *= self.factor(clips) * (self.backbone_lr_scale if is_pretrained else 1.0)
         return optimizer, self.schedule(optimizer)
+
+
+def check_keywords(factory: Callable) -> None:
+    """Raise ValueError for a configured key that a partial function would refuse only when it is called."""
+    if isinstance(factory, partial):
+        signature = inspect.signature(factory.func)
+        try:
+            signature.bind_partial(**factory.keywords)
+        except TypeError as error:
+            _, *known = signature.parameters
+            raise ValueError(f"{factory.func.__name__} {error}; it takes {', '.join(known)}") from None
 
 
 def onecycle(optimizer: Optimizer, total_steps: int, warmup_share: float, final: float) -> LambdaLR:

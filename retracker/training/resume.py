@@ -11,8 +11,9 @@ from pytorch_lightning.utilities import rank_zero_only
 
 from retracker.checkpoint import PREFIX, resolve, same_net
 from retracker.checkpoint.building import build_outline
+from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_of, survey, verify_once
-from retracker.checkpoint.pretrained import check_fit, read_torch
+from retracker.checkpoint.pretrained import check_fit, enumerate_names, read_torch
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
 from retracker.training.fine_tuning import train_only
@@ -119,8 +120,11 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
                 )
             kept = read_torch(found, mmap=True)
             stored = kept.get("net_config", {}) if isinstance(kept, Mapping) else {}
-            if same_net(config_to_train(model, stored), stored):
+            config = config_to_train(model, stored)
+            if same_net(config, stored):
                 return run
+            changed = enumerate_names(map(str, differences(config, stored)))
+            log.warning("resume=auto: passed over %s, since the model differs from it in %s", run, changed)
     return None
 
 
@@ -150,5 +154,5 @@ def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] =
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")
-    averaged = f"{path}: its averaged tensors are not those of the model"
+    averaged = f"{path}: keep train_only and frozen as they were, since its averaged tensors are others"
     check_fit(trainable(net), checkpoint["ema_state_dict"], averaged)

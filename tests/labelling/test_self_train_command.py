@@ -108,7 +108,7 @@ def test_no_default_teacher_votes_twice():
     assert len(sizes) == len(own) == 2
 
 
-@pytest.mark.parametrize(("ckpt", "overrides"), [("tiny", []), ("dino", ["model=dino"])])
+@pytest.mark.parametrize(("ckpt", "overrides"), [("tiny", []), ("dino", ["model=dino", "~model.tracking"])])
 def test_weights_are_trained_with_the_model_that_fits_them(ckpt, overrides):
     assert model_for(ckpt) == overrides
 

@@ -28,7 +28,7 @@ from training_runs import (
 from retracker.host import FAILURE, STOPPED
 from retracker.train import training_exit_code
 from retracker.training.callbacks import Checkpoints
-from retracker.training.module import StepSize, adapt_schedule
+from retracker.training.module import StepSize, adapt_progress
 from retracker.training.summary import read_history, read_record
 
 FULL_PRECISION = ("_softmax", "_log_softmax", "logsumexp", "smooth_l1_loss")
@@ -184,17 +184,11 @@ def counts(ready, completed):
         ((7, 7), 4, (12, 12)),
     ],
 )
-def test_batches_and_learning_rates_are_converted_to_the_new_step_size(before, accumulate, expected):
-    progress, group = {"current": counts(*before), "total": counts(*before)}, {"lr": 0.5, "initial_lr": 1.0}
+def test_batches_are_converted_to_the_new_step_size(before, accumulate, expected):
+    progress = {"current": counts(*before), "total": counts(*before)}
     checkpoint = {
         "step_size": {"batch_size": 1, "accumulate": 2, "world_size": 4},
         "loops": {"fit_loop": {"epoch_loop.batch_progress": progress}},
-        "optimizer_states": [{"param_groups": [group]}],
-        "lr_schedulers": [{"base_lrs": [1.0, 0.1], "_last_lr": [0.5, 0.05]}],
     }
-    adapt_schedule(checkpoint, StepSize(batch_size=1, accumulate=accumulate, world_size=2), rate_factor=float)
+    adapt_progress(checkpoint, StepSize(batch_size=1, accumulate=accumulate, world_size=2))
     assert progress["current"] == progress["total"] == counts(*expected)
-    factor = 2 * accumulate / 8  # the ratio of the clips per step
-    assert group == {"lr": 0.5 * factor, "initial_lr": factor}
-    [scheduler] = checkpoint["lr_schedulers"]
-    assert scheduler == {"base_lrs": [factor, 0.1 * factor], "_last_lr": [0.5 * factor, 0.05 * factor]}

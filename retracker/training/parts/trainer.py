@@ -21,7 +21,7 @@ from retracker.checkpoint.files import steps_of
 from retracker.devices import net_device
 from retracker.training.callbacks import Checkpoints, Preempted, ProgressBar
 from retracker.training.module import NetModule, NonFiniteGuard
-from retracker.training.optimisation import Optimisation
+from retracker.training.optimisation import Optimisation, check_keywords
 
 LOG_EVERY = 10  # steps
 NUM_REPORTS = 10  # lines of progress for each part, without a terminal
@@ -40,6 +40,8 @@ class Training:
     patience: int | None = None  # validations without a new lowest loss; with it, the best weights are kept
 
     def __post_init__(self) -> None:
+        check_keywords(self.optimizer)
+        check_keywords(self.schedule)
         if min(self.steps, self.check_every) < 1:
             raise ValueError(
                 f"steps and check_every: expected 1 or more, got {self.steps}, {self.check_every}"
