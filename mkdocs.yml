@@ -57,7 +57,7 @@ nav:
       - napari.md
       - labels.md
       - matching.md
-  - Train: [training.md, data.md, cluster.md, evaluation.md, self_training.md]
+  - Train: [dinov2.md, training.md, data.md, cluster.md, evaluation.md, self_training.md]
   - Understand: [method.md, architecture.md, extending.md, maintaining.md, model_card.md]
   - Reference: [commands.md, api.md, settings.md, formats.md, references.md]
   - Project: [contributing.md, scripts.md, changelog.md]
