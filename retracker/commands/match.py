@@ -60,7 +60,8 @@ def run(args: Namespace) -> int:
         images = [args.image_a, args.image_b]
         match(images, stem_of(images, args.out))
     else:
-        write_panorama(matcher, [*filter(None, [args.image_a, args.image_b]), *args.stitch], args.out)
+        images = [*filter(None, [args.image_a, args.image_b]), *args.stitch]
+        write_panorama(matcher, images, args.out, assume_overlap=args.assume_overlap)
     return 0
 
 
@@ -70,9 +71,11 @@ def _check_arguments(args: Namespace) -> None:
     check_probability("--match-threshold", args.match_threshold)
     points, essential = args.queries or args.points is not None, args.geometry == "essential"
     cameras = args.camera_a is not None or args.camera_b is not None
+    fits_geometry = args.geometry or args.stitch is not None
     shell.refuse(
         (args.solver and not args.geometry, "--solver: needs --geometry"),
         (args.threshold is not None and not args.geometry, "--threshold: needs --geometry"),
+        (args.assume_overlap and not fits_geometry, "--assume-overlap: needs --geometry or --stitch"),
         (args.warp_grid and not args.warp, "--warp-grid: needs --warp"),
         (args.pairs and args.stitch is not None, "--stitch: expected the images themselves, not --pairs"),
         (args.pairs and args.image_a, "--pairs: names the images itself, expected none beside it"),
@@ -123,7 +126,8 @@ def match_pair(
         if (view.image.amax((1, 2)) - view.image.amin((1, 2))).max() <= FLAT_LEVELS:
             say(f"{path} is of one colour: there is nothing in it to match")
 
-    geometry, arrays = (None, {}) if options is None else verified(found, options)
+    check_overlap = None if args.assume_overlap else partial(matcher.check_overlap, path_a, path_b)
+    geometry, arrays = (None, {}) if options is None else verified(found, options, check_overlap)
     outputs: list[tuple[str, dict, Callable]] = [
         ("matches", vars(found) | arrays, partial(found.draw, geometry=geometry))
     ]
@@ -148,9 +152,13 @@ def print_points(points: Float[Tensor, "N 2"], found: Matches, missing: str) -> 
         say(f"({x:g}, {y:g}): {answers.get(n, missing)}")
 
 
-def verified(found: Matches, options: tuple) -> tuple[Geometry | None, dict]:
+def verified(
+    found: Matches, options: tuple, check_overlap: Callable[[], None] | None = None
+) -> tuple[Geometry | None, dict]:
     """The two-view geometry, if there is one, and its arrays for the .npz."""
     try:
+        if check_overlap is not None:
+            check_overlap()
         geometry = verify(found.points_a, found.points_b, *options)
     except NoGeometryError as reason:
         say(f"no {options[0]} geometry: {reason}")
@@ -159,10 +167,17 @@ def verified(found: Matches, options: tuple) -> tuple[Geometry | None, dict]:
     return geometry, vars(geometry)
 
 
-def write_panorama(matcher: PairMatcher, paths: Sequence[Path], folder: Path) -> None:
+def write_panorama(
+    matcher: PairMatcher, paths: Sequence[Path], folder: Path, *, assume_overlap: bool = False
+) -> None:
     """Match each picture with the next, and stitch them. Raises ValueError if two do not overlap."""
     steps = []
     for a, b in pairwise(paths):
+        try:
+            if not assume_overlap:
+                matcher.check_overlap(a, b)
+        except NoGeometryError as reason:
+            raise ValueError(f"no panorama of {a} and {b}: {reason}") from reason
         found, geometry = matcher.match(a, b, corners=STITCH_CORNERS, mutual=True), None
         with suppress(NoGeometryError):
             geometry = verify(found.points_a, found.points_b, "homography")

@@ -1,5 +1,6 @@
 """Matching two images: finding given points, a grid or the corners of one image in the other."""
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from os import PathLike
@@ -12,8 +13,9 @@ from torch import Tensor, nn
 
 from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale, sample_image
+from retracker.matching.overlap import MIN_SURE_MATCHES, PROBE_CORNERS, PROBE_GRID, count_sure_matches
 from retracker.matching.pair import KEPT_IMAGES, ImageEncoder, ImageSource, View, read_source
-from retracker.matching.ransac import Geometry
+from retracker.matching.ransac import Geometry, NoGeometryError
 from retracker.matching.rectify import RectifiedPair
 from retracker.media.image import write_image
 from retracker.media.resizing import Size, format_size
@@ -177,7 +179,8 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
 
     Positions are (x, y) in pixels of the original images, where the centre of the upper-left pixel is
     (0.5, 0.5). A match is kept if it passes ``match_threshold``, lies inside image b, and has texture around
-    both of its ends. To match many pairs, use ``PairMatcher``.
+    both of its ends. To match many pairs, use ``PairMatcher``. Even unrelated images have a few matches,
+    which ``PairMatcher.check_overlap`` tells from a real overlap.
 
     Args:
         model: A network from ``retracker.load``.
@@ -249,6 +252,7 @@ class PairMatcher:
         self.match_threshold = match_threshold
         self.rectify = rectify
         self.encoder = ImageEncoder(model, image_size, kept_images)
+        self._recent: deque[tuple[View, View, bool, RectifiedPair]] = deque(maxlen=2)  # a pair, both ways
 
     @usual_defaults()
     def match(  # noqa: PLR0913 -- what is matched (2), where (2), how the matches are filtered (4)
@@ -310,9 +314,47 @@ class PairMatcher:
             size_b=view_b.size,
         )
 
+    @usual_defaults()
+    def check_overlap(self, image_a: ImageSource, image_b: ImageSource) -> None:
+        """Raise an error unless two images show something in common. Call it before ``retracker.verify``.
+
+        They overlap if several of their corners and grid points are found in the other image with high
+        confidence, and lead back to their start. The verdict depends neither on ``match_threshold`` nor on
+        the arguments of ``match``.
+
+        Raises:
+            NoGeometryError: If the images are unrelated, or differ too much to be matched.
+        """
+        view_a = self.encoder.open(image_a)
+        view_b = self.encoder.open(image_b)
+        a_to_b = self._rectified(view_a, view_b).with_threshold(None)
+        b_to_a = self._rectified(view_b, view_a).with_threshold(None)
+        b_to_a.learn_from(a_to_b)
+        a_to_b.learn_from(b_to_a)
+
+        num_sure = 0
+        for view, forward, backward in ((view_a, a_to_b, b_to_a), (view_b, b_to_a, a_to_b)):
+            for probes in (corner_points(view.image, PROBE_CORNERS), grid_points(*view.size, PROBE_GRID)):
+                num_sure += count_sure_matches(probes, forward, backward, ROUND_TRIP_PX)
+                if num_sure >= MIN_SURE_MATCHES:
+                    return
+        raise NoGeometryError(
+            f"the images do not seem to overlap, since {num_sure} of their points can be matched "
+            f"with high confidence and at least {MIN_SURE_MATCHES} are needed"
+        )
+
     def views(self, first: View, second: View) -> RectifiedPair:
         """Prepare two opened images, so that points of the first can be looked for in the second."""
-        return RectifiedPair(self.encoder, first, second, self.match_threshold, rectify=self.rectify)
+        return self._rectified(first, second).with_threshold(self.match_threshold)
+
+    def _rectified(self, first: View, second: View) -> RectifiedPair:
+        """Search for the warps of two views. That is slow, so matching and checking a pair share it."""
+        for recent_first, recent_second, rectify, pair in self._recent:
+            if recent_first is first and recent_second is second and rectify == self.rectify:
+                return pair
+        pair = RectifiedPair(self.encoder, first, second, None, rectify=self.rectify)
+        self._recent.append((first, second, self.rectify, pair))
+        return pair
 
     def _match_points(
         self,
@@ -326,10 +368,7 @@ class PairMatcher:
         candidates, rectified = forward.find(xy)
         index = candidates.matched.nonzero()[:, 0]
         if backward is not None:
-            returned, _ = backward.find(candidates.xy[index])
-            start_view = backward.plain.second
-            error = rescale(returned.xy - xy[index], start_view.size, self.encoder.own_size(start_view))
-            index = index[returned.matched & (error.norm(dim=-1) < round_trip_px)]
+            index = index[backward.leads_to(candidates.xy[index], xy[index], round_trip_px)]
         elif self.match_threshold is None:
             index = index[candidates.confidence[index] >= self.encoder.model.match_confidence]
         start = xy[index]

@@ -37,7 +37,7 @@ Camera = Sequence[float | int]  # fx, fy, cx, cy in pixels; the upper-left pixel
 
 
 class NoGeometryError(ValueError):
-    """There are too few matches, or no geometry fits them."""
+    """The images do not overlap, there are too few matches, or no geometry fits them."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,6 +89,9 @@ def verify(
     cameras: tuple[Camera, Camera] | None = None,
 ) -> Geometry:
     """Fit a two-view geometry to matches with RANSAC, and find its inliers. The result is deterministic.
+
+    The wrong matches of unrelated images often agree on a geometry, too, and their positions do not give them
+    away. If the images may be unrelated, call ``PairMatcher.check_overlap`` first.
 
     Args:
         points_a: Positions (x, y) in pixels of image a, (M, 2).

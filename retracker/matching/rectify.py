@@ -1,5 +1,6 @@
 """Wide-baseline matching: the second view is warped onto the first, so that the network can match them."""
 
+from copy import copy
 from itertools import chain
 from typing import NamedTuple
 
@@ -7,7 +8,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.geometry.coords import inside
+from retracker.geometry.coords import inside, rescale
 from retracker.geometry.homography import jacobian, transform
 from retracker.matching.pair import FIT_PROBES, EncodedPair, Homography, ImageEncoder, PairMatches, View
 from retracker.matching.proposals import MIN_INLIERS, SiftPair, fit_homography
@@ -86,6 +87,12 @@ class RectifiedPair:
         """The views under the best warp; None if no warp helps."""
         return self._warps[0].pair if self._warps else None
 
+    def with_threshold(self, threshold: float | int | None) -> "RectifiedPair":
+        """A copy with the same warps and this threshold. What it learns later leaves the original alone."""
+        pair = copy(self)
+        pair.threshold = self.plain.own_threshold if threshold is None else threshold
+        return pair
+
     def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
         """Look for points of the first view. Also returns which matches come from a warped view."""
         if not self._warps or not len(xy):
@@ -97,6 +104,14 @@ class RectifiedPair:
         plain = self.plain.find(xy, self.threshold)
         rectified = (warped.confidence + MARGIN).clamp(min=self._plain_needs) > plain.confidence
         return where(rectified, warped, plain), rectified
+
+    def leads_to(
+        self, xy: Float[Tensor, "N 2"], expected: Float[Tensor, "N 2"], tolerance_px: float | int
+    ) -> Bool[Tensor, " N"]:
+        """Whether points are found where expected, within a tolerance at the second view's working size."""
+        matches, _ = self.find(xy)
+        error = rescale(matches.xy - expected, self._second.size, self._encoder.own_size(self._second))
+        return matches.matched & (error.norm(dim=-1) < tolerance_px)
 
     def refine(
         self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"], rectified: Bool[Tensor, " N"]

@@ -2,10 +2,11 @@
 
 import numpy as np
 import pytest
+import skimage.data
 import torch
 
 from retracker.commands.match import read_pairs, stems
-from retracker.media.image import read_image
+from retracker.media.image import read_image, write_image
 
 
 def test_given_points_are_matched_written_and_printed(folder, run, capsys):
@@ -42,7 +43,7 @@ def test_options_say_which_matches_are_kept(run, options, fewest, most):
 
 
 def test_a_geometry_is_printed_written_and_drawn(run, capsys):
-    assert run("match a.png a.png --grid 6 --geometry homography --threshold 60") == 0
+    assert run("match a.png a.png --grid 6 --geometry homography --threshold 60 --assume-overlap") == 0
     arrays = np.load("out/a_a_matches.npz")
     assert f"{arrays['inliers'].sum()} inliers (homography, magsac, 60 px)" in capsys.readouterr().out
     assert arrays["inliers"].shape == arrays["confidence"].shape and arrays["matrix"].shape == (3, 3)
@@ -51,14 +52,43 @@ def test_a_geometry_is_printed_written_and_drawn(run, capsys):
     picture = read_image("out/a_a_matches.png").permute(1, 2, 0)
     assert (picture == torch.tensor([70, 225, 95], dtype=torch.uint8)).all(-1).any()  # an inlier's green
     # PoseLib finds a motion even between an image and itself.
-    pose = "--geometry essential --solver poselib --camera-a 60,60,32,32 --threshold 30"
+    pose = "--geometry essential --solver poselib --camera-a 60,60,32,32 --threshold 30 --assume-overlap"
     assert run(f"match a.png a.png --grid 6 {pose} --save npz --no-rectify") == 0
     assert np.load("out/a_a_matches.npz")["rotation"].shape == (3, 3)
-    assert run("match a.png b.png --points 9,9;20,30 --geometry fundamental --no-rectify") == 0
+    assert (
+        run("match a.png b.png --points 9,9;20,30 --geometry fundamental --no-rectify --assume-overlap") == 0
+    )
     assert "no fundamental geometry: " in capsys.readouterr().out
     arrays = np.load("out/a_b_matches.npz")
     assert len(arrays["inliers"]) == len(arrays["index"]) and not arrays["inliers"].any()
     assert "matrix" not in arrays
+
+
+@pytest.fixture
+def photographs(folder):
+    """The start of a command that matches left.png, which overlaps right.png but not other.png."""
+    astronaut = skimage.data.astronaut()[::3, ::3]
+    coffee = skimage.data.coffee()[::3, ::3]
+    for name, image in (("left", astronaut[:, :130]), ("right", astronaut[:, -130:]), ("other", coffee)):
+        write_image(folder / f"{name}.png", torch.from_numpy(image).permute(2, 0, 1))
+    return "match --ckpt tiny --image-size 160 --no-rectify --save npz left.png"
+
+
+def test_unrelated_images_get_no_geometry(run, photographs, capsys):
+    assert run(f"{photographs} other.png --grid 10 --match-threshold 0 --geometry fundamental") == 0
+    assert "no fundamental geometry: the images do not seem to overlap" in capsys.readouterr().out
+    assert "matrix" not in np.load("out/left_other_matches.npz")
+
+
+def test_unrelated_images_get_no_panorama(run, photographs, capsys):
+    assert run(f"{photographs} other.png --stitch") == 2
+    assert "left.png and other.png: the images do not seem to overlap" in capsys.readouterr().err
+
+
+def test_a_few_points_of_overlapping_images_get_a_geometry(run, photographs):
+    points = "68,34;82,50;60,115;100,120;120,60;90,150"
+    assert run(f"{photographs} right.png --points {points} --geometry homography") == 0
+    assert "matrix" in np.load("out/left_right_matches.npz")
 
 
 def test_a_warp_is_written_and_drawn(run):

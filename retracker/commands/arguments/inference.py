@@ -147,6 +147,7 @@ def _add_geometry(parser: OneLineParser) -> None:
     add("--threshold", type=float, metavar="PX", help=f"the inlier threshold (default: {THRESHOLD_PX:g})")
     add("--camera-a", metavar="FX,FY,CX,CY", help="intrinsics in pixels, for an essential matrix")
     add("--camera-b", metavar="FX,FY,CX,CY", help="intrinsics of B (default: those of A)")
+    add("--assume-overlap", action="store_true", help="fit a geometry even to images that seem unrelated")
 
 
 def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
