@@ -22,7 +22,9 @@ from retracker.training.summary import read_record
 
 log = logging.getLogger(__name__)
 # Keys that only the first start of a run reads, and the value with which each asks for nothing.
-OF_THE_START = MappingProxyType({"ckpt": None, "ckpt_skip": [], "pretrained": "auto", "tracking.layers": {}})
+OF_THE_START: Mapping[str, object] = MappingProxyType(
+    {"ckpt": None, "ckpt_skip": [], "pretrained": "auto", "tracking.layers": {}}
+)
 DUSTBIN = "model.coarse.dustbin_start"  # the first value of a parameter
 OPTIMISATION = "module.optimisation"
 

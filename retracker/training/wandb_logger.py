@@ -24,15 +24,25 @@ class WandbLogger(PatientLogger):
     """Logs to W&B, and also to TensorBoard's files, from which the summary and the sweeps read the curves.
 
     Lightning's own logger would draw all curves over one axis, though each part counts its steps from 0.
-    ``options`` are arguments of ``wandb.init``.
+    The arguments after ``prefix`` are those of ``wandb.init``.
     """
 
-    def __init__(self, save_dir: str, version: str, prefix: str = "", **options: Any) -> None:
+    def __init__(
+        self,
+        save_dir: str,
+        version: str,
+        prefix: str = "",
+        project: str | None = None,
+        entity: str | None = None,
+        name: str | None = None,
+        mode: str | None = None,
+        **options: Any,
+    ) -> None:
         package = find_spec("wandb")
         if package is None or package.origin is None:  # the latter: only a folder of that name
             raise ValueError("logger=wandb needs the package wandb: pip install wandb")
         super().__init__(save_dir, name="tensorboard", version=version, prefix=prefix)
-        self.options = options
+        self.options = {"project": project, "entity": entity, "name": name, "mode": mode, **options}
         self._wandb = importlib.import_module("wandb")
         self._run: Any = None
         self._curves: set[str] = set()
