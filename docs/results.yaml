@@ -14,18 +14,20 @@ davis:
     - ["`tiny`", "original frames, 854 x 480", 72.7, 83.1, 90.1]
     - ["`tiny`", mean of four orientations, 72.6, 82.3, 90.1]
     - ["`tiny`", "256 x 256, the standard protocol", 67.4, 78.2, 89.0]
-    - ["`dino`", original frames, 75.6, 84.9, 93.9]
-    - ["`dino`", mean of four orientations, 73.9, 83.5, 93.0]
+    - ["`dino`", original frames, 74.3, 83.6, 92.5]
+    - ["`dino`", mean of four orientations, 73.7, 83.2, 92.3]
+    - ["`dino`", 256 x 256, 68.0, 78.5, 90.0]
     - [Lucas-Kanade, original frames, 57.6, 70.0, 76.9]
     - [Lucas-Kanade, 256 x 256, 46.0, 58.6, 80.5]
 
 davis_others:
-  method: as davis, on the first 32 frames of the other 20 videos of TAP-Vid DAVIS; release 0.3.0
+  method: as davis, on the first 32 frames of the other 20 videos of TAP-Vid DAVIS; release 0.3.0, and 0.6.0 for dino
   machine: x86 CPU
   columns: [tracker, AJ on the other 20 videos]
   rows:
     - ["`tiny`", &tiny_others 68.2]
-    - ["`dino`", 68.9]
+    - ["`dino`", &dino_others 70.0]
+    - ["`dino-v1`", 68.9]
 
 models:
   method: python tools/benchmark.py --ckpt NAME --table, for 100 points in 640 x 480 pixels, frame by frame
@@ -33,7 +35,8 @@ models:
   columns: [weights, network, file, frames/s]
   rows:
     - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, 10.0]
-    - ["`dino`", "an earlier version of `tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, 2.2]
+    - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, ""]
+    - ["`dino-v1`", the same network with earlier weights, 5.7 MB, 2.2]
 
 eight:
   method: >-
@@ -42,26 +45,26 @@ eight:
   machine: x86 CPU
   columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`tiny`, a keyframe every 50 frames"]
   rows:
-    - [animals, 35 / 24, 84.7 / 3.6, 71.6 / 5.2, 99.5 / 0.3]
-    - [look-alikes, 48 / 29, 84.0 / 8.0, 82.5 / 6.5, 96.8 / 0.8]
-    - [small and fast, 3 / 75, 59.6 / 6.4, 58.4 / 4.9, 79.2 / 5.9]
+    - [animals, 35 / 24, 84.7 / 3.6, 87.6 / 2.2, 99.5 / 0.3]
+    - [look-alikes, 48 / 29, 84.0 / 8.0, 86.5 / 10.4, 96.8 / 0.8]
+    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 79.2 / 5.9]
     - [wrong with a confidence above 0.9, "", 0.0, 0.0, 0.0]
-    - [corrections needed per 100 positions, 5.8, 1.5, 2.1, ""]
+    - [corrections needed per 100 positions, 5.8, 1.5, 1.4, ""]
 
 further:
   method: >-
     python -m retracker.eval benchmark=tracks_folder on the test videos of the model card, one click;
     a kind is the mean of its videos
   machine: x86 CPU
-  columns: [right / wrong, "`tiny`", Lucas-Kanade]
+  columns: [right / wrong, "`tiny`", "`dino`", Lucas-Kanade]
   rows:
-    - [animals, 78.5 / 0.0, 42.4 / 8.7]
-    - [limbs, &tiny_limbs 31.6 / 12.8, &lk_limbs 22.1 / 50.0]
-    - [long videos, 59.6 / 14.5, 17.6 / 52.5]
-    - [look-alikes, 71.2 / 17.9, 42.7 / 17.3]
-    - [small and fast, 92.5 / 2.5, 50.0 / 42.5]
-    - [tissue and materials, 100.0 / 0.0, 100.0 / 0.0]
-    - [mean of these kinds, &tiny_test 72.2 / 8.0, &lk_test 45.8 / 28.5]
+    - [animals, 78.5 / 0.0, 98.0 / 0.0, 42.4 / 8.7]
+    - [limbs, &tiny_limbs 31.6 / 12.8, &dino_limbs 40.1 / 14.8, &lk_limbs 22.1 / 50.0]
+    - [long videos, 59.6 / 14.5, 53.7 / 20.7, 17.6 / 52.5]
+    - [look-alikes, 71.2 / 17.9, 77.3 / 13.4, 42.7 / 17.3]
+    - [small and fast, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
+    - [tissue and materials, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
+    - [mean of these kinds, &tiny_test 72.2 / 8.0, &dino_test 77.3 / 8.1, &lk_test 45.8 / 28.5]
 
 eight_checked:
   method: tiny on the development videos, without and with retracker.check; positions that are visible with a confidence of 0.6 or more
@@ -119,7 +122,7 @@ dogman:
 dino_pairs:
   method: as dogman; poses of 34 pairs of AliceVision's Buddha, by OpenCV's MAGSAC at 1 pixel, over ten orders of the matches
   machine: x86 CPU
-  columns: [score, "`tiny`", "`dino`"]
+  columns: [score, "`tiny`", "`dino-v1`"]
   rows:
     - ["matches within 3 pixels on `v_dogman`, percent", 89.1, 90.4]
     - ["pose AUC@10, `corners=1024, mutual=True`", 71, 65]
@@ -256,9 +259,9 @@ simulated_review:
 headline:
   method: figures of the tables above, on videos that chose no setting
   machine: x86 CPU
-  columns: [videos, score, ReTracker, Lucas-Kanade]
+  columns: [videos, score, ReTracker, with `--ckpt dino`, Lucas-Kanade]
   rows:
-    - ["20 videos of TAP-Vid DAVIS, first 32 frames", AJ, *tiny_others, ""]
-    - ["12 videos of animals, people and objects, one click for each point", "% right / % wrong", *tiny_test, *lk_test]
-    - [only the limbs among these, "% right / % wrong", *tiny_limbs, *lk_limbs]
-    - ["8 projects of other people, with a detector that release 0.5.0 learnt from their labels", "% right / % wrong", *detector_unseen, ""]
+    - ["20 videos of TAP-Vid DAVIS, first 32 frames", AJ, *tiny_others, *dino_others, ""]
+    - ["12 videos of animals, people and objects, one click for each point", "% right / % wrong", *tiny_test, *dino_test, *lk_test]
+    - [only the limbs among these, "% right / % wrong", *tiny_limbs, *dino_limbs, *lk_limbs]
+    - ["8 projects of other people, with a detector that release 0.5.0 learnt from their labels", "% right / % wrong", *detector_unseen, "", ""]
