@@ -28,7 +28,14 @@ from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
-from retracker.data.availability import describe_faults, readers_of, sources_of, unusable_sources
+from retracker.data.availability import (
+    SAMPLERS,
+    describe_faults,
+    idle_samplers,
+    readers_of,
+    sources_of,
+    unusable_sources,
+)
 from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.options import OneLineParser
 from retracker.overrides import (
@@ -140,8 +147,9 @@ def _compose_checked(name: str, overrides: Sequence[str], *, strict: bool) -> Di
             if key in stated_keys(overrides):
                 raise ConfigCompositionException(_advice_for_absent(name, overrides, key)) from None
         raise
-    for key in _unread_keys(name, cfg, overrides) if strict else ():
-        raise ValueError(f"{key}: nothing in this run reads this key{_suggestion(name, cfg, key)}")
+    if strict and (unread := list(_unread_keys(name, cfg, overrides))):
+        hints = {key: _suggestion(name, cfg, key, overrides) or "." for key in unread}
+        raise ValueError(" ".join(f"{key}: nothing in this run reads this key{hints[key]}" for key in hints))
     return cfg
 
 
@@ -167,12 +175,14 @@ def _advice_for_absent(name: str, overrides: Sequence[str], key: str) -> str:
     """What to say of an override whose key or group the configuration lacks."""
     with_plus = [f"+{word}" if word.startswith(f"{key}=") else word for word in overrides]
     cfg = _compose_checked(name, with_plus, strict=False)  # another mistake is reported first
-    hint = _suggestion(name, cfg, key)
+    hint = _suggestion(name, cfg, key, overrides)
     if any(is_within(key, unread) for unread in _unread_keys(name, cfg, with_plus)):
         return f"{key}: there is no such key{hint}"
     section, _, argument = key.rpartition(".")
     if not section or "@" in key:
         return f"{key}: is not in the configuration yet; add it with +{key}=VALUE"
+    if OmegaConf.select(cfg, section).keys() == {argument} and hint:  # the section itself is misspelt
+        return f"{key}: there is no such key{hint}"
     return f"{key}: there is no such key{hint or '.'} Only if {section} takes {argument}, add it with a plus"
 
 
@@ -183,6 +193,10 @@ def _unread_keys(name: str, cfg: DictConfig, overrides: Sequence[str]) -> Iterat
     yield from (key for key in stated if is_within(key, "hydra") and key != "hydra.searchpath")
     for section in unbuilt_sections(config):  # an experiment may have values for parts that are left out
         yield from (key for key in stated if is_within(key, section))
+    for key in stated:
+        section = key.rpartition(".")[0]
+        if section in SAMPLERS and section in idle_samplers(cfg) and not is_referred_to(key, config):
+            yield key
     for unknown in unknown_keys(config, _known_keys(name, config)):
         if is_referred_to(unknown, config):
             continue
@@ -212,14 +226,20 @@ def _known_keys(name: str, config: Mapping) -> dict:
     return known
 
 
-def _suggestion(name: str, cfg: DictConfig, key: str) -> str:
+def _suggestion(name: str, cfg: DictConfig, key: str, overrides: Sequence[str]) -> str:
     config: Any = OmegaConf.to_container(cfg)
     unread = [*unbuilt_sections(config), *_unread_keys(name, cfg, [])]
-    keys = [each for each, _ in dotted(config) if not any(is_within(each, other) for other in [key, *unread])]
     if key.startswith("part.") and any(is_within(key, section) for section in unread):
-        return "; only the parts in part=[...] are fitted"
+        return "; only the parts in part=[...] are fitted."
+    added = [each for each in stated_keys(word for word in overrides if word.startswith("+")) if "." in each]
+    unsuited = [key, *unread, *added, *idle_samplers(cfg)]  # an added key may be misspelt, too
+    if key.rpartition(".")[0] in SAMPLERS:  # they are for training
+        unsuited.append("data.val")
+    keys = [each for each, _ in dotted(config) if not any(is_within(each, other) for other in unsuited)]
     groups = [group.removeprefix("+") for group in (*_groups(name), *NESTED_GROUPS[name])]
-    return suggestion(key, [*keys, *groups])
+    hint = suggestion(key, [*keys, *groups])
+    has_plus = any(word.startswith(f"+{key}=") for word in overrides)
+    return f"{hint} That needs no plus." if hint and has_plus else hint
 
 
 def _groups(name: str) -> list[str]:

@@ -54,6 +54,7 @@ from retracker.configuration import (
     run_command,
     to_dict,
 )
+from retracker.data.availability import idle_samplers
 from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.heartbeat import heartbeat, note_phase
@@ -117,7 +118,7 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     check_kinds({"model": type(module.net), "data": type(data)})
     check_start(cfg, module, resume, stated)
     note_phase("reading the validation videos")
-    if will_finish(cfg, module.net):
+    if will_finish(cfg, module.net) or any(key.startswith(("part.", "selection.")) for key in stated):
         finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
         finishing.build_selection(cfg)
     callbacks = build_callbacks(cfg, module.net)
@@ -147,6 +148,12 @@ def describe_run(cfg: DictConfig, data: StreamModule) -> None:
     for use in cache_uses(cfg.data):
         log.info("cache: %s", use.describe())
     log.info("each launch: %s", describe_launch(launch_of(cfg)))
+    if cfg.trainer.max_steps > cfg.total_steps:
+        log.warning(
+            "trainer.max_steps=%d: the learning rate has decayed after total_steps=%d; raise that instead",
+            cfg.trainer.max_steps,
+            cfg.total_steps,
+        )
 
 
 def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
@@ -323,7 +330,9 @@ def explain_error(error: Exception, data: StreamModule | None, cfg: DictConfig) 
     if data is not None and data.deaths:
         raise RunFailed(data.deaths) from None
     if out_of_memory(error):
-        raise ValueError(memory_advice(error, dict(dotted(to_dict(cfg))))) from None
+        idle = tuple(idle_samplers(cfg))
+        settings = {key: value for key, value in dotted(to_dict(cfg)) if not key.startswith(idle)}
+        raise ValueError(memory_advice(error, settings)) from None
 
 
 def training_exit_code(trainer: pl.Trainer, *, has_more_to_do: bool = False) -> int:

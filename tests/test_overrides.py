@@ -34,7 +34,30 @@ def refusal(capsys):
     ],
 )
 def test_an_unread_key_is_refused_with_the_one_that_was_meant(refusal, plus, word, meant):
-    assert refusal(plus + word).endswith(f"did you mean {meant}?\n")
+    ending = " That needs no plus.\n" if plus else "\n"
+    assert refusal(plus + word).endswith(f"did you mean {meant}?{ending}")
+
+
+def test_all_unread_keys_are_named_at_once(refusal):
+    assert refusal("+lr=1", "+batch_size=3").count("did you mean") == 2
+
+
+def test_one_misspelt_key_is_not_suggested_for_another(refusal):
+    assert "did you mean data.batch_size?" in refusal("+batchsize=1", "+data.batchsize=1")
+
+
+def test_no_plus_is_advised_below_a_misspelt_section(refusal):
+    assert refusal("module.optim.lr=1").endswith(f"did you mean {LR}?\n")
+
+
+def test_a_window_is_refused_where_no_clip_is_cut_by_it(refusal):
+    assert "did you mean data.train.synthetic.num_frames?" in refusal("data.window.num_frames=4")
+
+
+@pytest.mark.parametrize("data", ["rendered", "pointodyssey"])
+def test_a_window_is_accepted_for_recordings_and_for_clips_that_refer_to_it(data):
+    cfg = compose_config("train", [f"data={data}", "data.window.num_frames=4"], strict=True)
+    assert cfg.data.window.num_frames == 4
 
 
 @pytest.mark.parametrize("word", ["+lr=1", "+part.refiner.clips=3", "+clip_points=9", "hydra.run.dir=out"])

@@ -3,20 +3,34 @@
 import shlex
 from collections.abc import Callable, Mapping
 from pathlib import PurePath
+from types import MappingProxyType
 from typing import Any
 
 from hydra.errors import InstantiationException
-from hydra.utils import instantiate
+from hydra.utils import get_object, instantiate
 from omegaconf import DictConfig, ListConfig, OmegaConf
 
 from retracker.data.download.catalogue import read_catalogue
+from retracker.data.recordings import Pairs, Recordings
 
 VAL = "data.val"
+SAMPLERS = MappingProxyType({"data.window": Recordings, "data.pairing": Pairs})  # what each makes clips of
 
 
 def sources_of(cfg: DictConfig) -> dict[str, DictConfig]:
     """The configuration of each dataset by its key, such as data.train.kubric or data.val."""
     return {f"data.train.{name}": source for name, source in cfg.data.train.items()} | {VAL: cfg.data.val}
+
+
+def idle_samplers(cfg: DictConfig) -> list[str]:
+    """Those of data.window and data.pairing for which no dataset of a training has recordings or pairs."""
+    try:
+        classes = [get_object(source._target_) for source in cfg.data.train.values()]
+    except (AttributeError, ImportError):  # building the data names that mistake
+        return []
+    if not all(isinstance(each, type) for each in classes):  # a function may return any kind
+        return []
+    return [key for key, kind in SAMPLERS.items() if not any(issubclass(each, kind) for each in classes)]
 
 
 def unusable_sources(cfg: DictConfig, read: Callable[[str, Any], None] | None = None) -> dict[str, str]:

@@ -71,12 +71,12 @@ def start_from(
 
     changes = ", ".join(map(str, differences(config_to_train(model, stored), stored)))
     try:
-        check_fit(initial, initial | tensors, f"{source}: its tensors do not fit the model")
+        check_fit(initial, initial | tensors, "Its tensors do not fit the model")
     except ValueError as error:
         cause = f"The model differs from it in {changes}" if changes else "The model's code has changed"
         raise ValueError(
-            f"{error}. {cause}. Choose the model that it was trained with (for tiny: model=tiny_packaged; "
-            "for dino: model=dino), or let these layers start anew with ckpt_skip=[NAME,...]"
+            f"{source}: choose the model that it was trained with (for tiny: model=tiny_packaged; for dino: "
+            f"model=dino), or let layers start anew with ckpt_skip=[NAME,...]. {error}. {cause}"
         ) from None
     new = initial.keys() - tensors.keys()
     if any(name.startswith(VERIFIER) for name in new):
@@ -87,12 +87,7 @@ def start_from(
     if new := new - released.keys():
         log.warning("these tensors are not taken from %s, and start anew: %s", source, enumerate_names(new))
     if changes:
-        log.warning(
-            "the new weights will differ from %s in model: %s. +experiment=fine_tune keeps the network of "
-            "tiny, and the calibration of ckpt",
-            source,
-            changes,
-        )
+        log.warning("the new weights will differ from %s in model: %s", source, changes)
 
 
 def released_for(

@@ -64,7 +64,7 @@ def check_resumed(config: Mapping, module: NetModule, path: Path, stated: Collec
     changed = changes(record["config"], config)
     check_network(config, module.net_config, changed.keys() & set(stated), str(path))
     for key, (before, after) in changed.items():
-        if is_within(key, OPTIMISATION):
+        if is_within(key, OPTIMISATION) or (key in stated and key != "resume"):
             log.info("resume: %s changes from %s to %s", key, before, after)
 
 

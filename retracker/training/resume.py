@@ -154,5 +154,8 @@ def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] =
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")
-    averaged = f"{path}: keep train_only and frozen as they were, since its averaged tensors are others"
+    averaged = (
+        f"{path}: to change train_only or frozen, begin a new run with this file as ckpt= and with "
+        "resume=null, because its averaged tensors are those of other layers"
+    )
     check_fit(trainable(net), checkpoint["ema_state_dict"], averaged)

@@ -20,6 +20,7 @@ OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; pa
 RECORD, FORMAT = "run.json", 1  # the file that RunRecord writes, and its version
 TRACKER = "tracker.safetensors"  # in a run's directory: its result
 VERDICTS = "stages.json"  # written when the tracker is made: which stages it keeps, and why
+NOT_FITTED = " The network is trained, but the fitting of the other parts has not ended."
 LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 # Title, curves, and whether the axis starts at zero.
 CHARTS = (
@@ -92,7 +93,7 @@ def template_variables(directory: Path) -> dict[str, object]:
     return {
         "directory": directory,
         "record": record,
-        "outcome": outcome(record),
+        "outcome": outcome(record) + (NOT_FITTED if lacks_tracker(record, directory) else ""),
         "figures": figures(record, curves),
         "best": {
             f"best validation {name}, step {step:,}": f"{best:.3f}"
@@ -124,6 +125,17 @@ def outcome(record: Mapping) -> str:
     times = "once" if len(starts) == 1 else f"{len(starts)} times"
     skipped = f"{len(steps)} steps skipped (not finite): {', '.join(map(str, steps[-8:]))}; see refused/"
     return f"{how}. Started {times}; {skipped if steps else 'no step was skipped'}."
+
+
+def lacks_tracker(record: Mapping, directory: Path) -> bool:
+    """Whether a run has taken its last step, and has yet to make a tracker of its network."""
+    config = record["config"]
+    is_due = config.get("finish") and trains_tracker(record) and record["steps"] >= config["total_steps"]
+    return bool(is_due) and not (directory / TRACKER).exists()
+
+
+def trains_tracker(record: Mapping) -> bool:
+    return "booster" not in str(record["config"]["model"].get("_target_"))
 
 
 def figures(record: Mapping, curves: Curves) -> dict[str, str]:
@@ -217,14 +229,13 @@ def next_commands(record: Mapping, directory: Path, checkpoints: Sequence[Path])
     options = shlex.split(record["starts"][-1]["command"])[1:]
     given = [word for word in options if not word.startswith(("resume=", "paths.output_dir="))]
     commands = []
-    if record["steps"] < record["planned_steps"]:
+    if record["steps"] < record["planned_steps"] or lacks_tracker(record, directory):
         again = shlex.join([*given, "resume=auto", f"paths.output_dir={quoted(directory)}"])
         commands.append(("Go on", f"python -m retracker.train {again}"))
-    is_tracker = "booster" not in str(record["config"]["model"].get("_target_"))
     best = [path for path in checkpoints if path.name == "best.ckpt"] or checkpoints[-1:]
     if (directory / TRACKER).exists():
         best = [directory / TRACKER]
-    for path in best if is_tracker else ():
+    for path in best if trains_tracker(record) else ():
         ckpt = shlex.quote(f"ckpt={quoted(path)}")
         commands.append(("Evaluate", f"python -m retracker.eval benchmark=synthetic_val {ckpt}"))
         commands.append(("Track", f"retracker track VIDEO --grid 20 --ckpt {shlex.quote(str(path))}"))

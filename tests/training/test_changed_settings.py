@@ -13,6 +13,7 @@ from retracker.configuration import compose_config, quoted
 from retracker.train import build_module, main
 from retracker.training.optimisation import SOAP, Optimisation, onecycle
 from retracker.training.optimiser_state import can_continue, with_hyperparameters
+from retracker.training.summary import NOT_FITTED
 
 OPTIM = "module.optimisation"
 TRAINED = ("model.backbone.frozen=false", NO_VALIDATION)
@@ -157,3 +158,13 @@ def test_a_skipped_dinov2_is_that_of_a_new_run_whatever_variant_the_model_names(
 def test_a_skipped_matcher_has_the_scale_of_its_configuration(first_start):
     words = [f"ckpt={quoted(saved(first_start))}", "ckpt_skip=[coarse]", "+model.coarse.feature_scale=4.0"]
     assert module_of(*words).net_config["coarse"]["feature_scale"] == 4.0
+
+
+def test_steps_beyond_the_schedule_are_warned_of(stopped, caplog):
+    run(stopped, *TRAINED, NO_SAVING, "resume=auto", "total_steps=1", "trainer.max_steps=2")
+    assert "has decayed after total_steps=1" in caplog.text
+
+
+def test_a_summary_says_that_parts_remain_to_be_fitted(stopped):
+    run(stopped, *TRAINED, "resume=auto", "total_steps=2", "finish=true")  # trains the network alone
+    assert NOT_FITTED in (stopped / "summary.md").read_text()

@@ -76,7 +76,7 @@ def test_fine_tuning_with_another_model_says_what_is_lost(caplog):
 @pytest.mark.parametrize(
     ("overrides", "message"),
     [
-        (["ckpt=tiny-v3"], r"patch_stem \(True instead of False\).*Choose the model.*ckpt_skip"),
+        (["ckpt=tiny-v3"], r"choose the model.*ckpt_skip.*patch_stem \(True instead of False\)"),
         ([], "model.verifier: .* ckpt=tiny"),
         (["ckpt=tiny", "ckpt_skip=[verifier]"], "model.verifier: "),
         (["model.verifier=null"], "patch_stem: .*train_release.sh"),
