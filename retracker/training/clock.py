@@ -1,0 +1,42 @@
+# ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
+"""A training whose length is given in minutes, so that it ends in time on a machine of any speed."""
+
+from collections.abc import Callable, Mapping
+from time import monotonic
+
+import pytorch_lightning as pl
+
+
+class ByTheClock(pl.Callback):
+    """Run through the learning rate's schedule in ``minutes``, and stop, unless ``total_steps`` come first.
+
+    A resumed run has the minutes that were left at its checkpoint.
+    """
+
+    def __init__(self, minutes: float | int, total_steps: int) -> None:
+        self.limit_s = 60 * minutes
+        self.total_steps = total_steps
+        self.elapsed_s = 0.0
+        self._began = 0.0
+
+    def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        self._began = monotonic() - self.elapsed_s
+        schedule = trainer.lr_scheduler_configs[0].scheduler
+        schedule.lr_lambdas = [self._hurried(factor) for factor in schedule.lr_lambdas]
+        for group, factor in zip(schedule.optimizer.param_groups, schedule.lr_lambdas, strict=True):
+            group["lr"] = group["initial_lr"] * factor(trainer.global_step)
+        trainer.should_stop |= self.elapsed_s >= self.limit_s
+
+    def on_before_optimizer_step(self, trainer, pl_module, optimizer) -> None:
+        # All ranks go by the first one's clock, or their weights would drift apart.
+        self.elapsed_s = trainer.strategy.broadcast(monotonic() - self._began)
+        trainer.should_stop |= self.elapsed_s >= self.limit_s
+
+    def state_dict(self) -> dict[str, float]:
+        return {"elapsed_s": self.elapsed_s}
+
+    def load_state_dict(self, state: Mapping[str, float]) -> None:
+        self.elapsed_s = state["elapsed_s"]
+
+    def _hurried(self, factor: Callable[[float], float]) -> Callable[[int], float]:
+        return lambda step: factor(max(step, self.total_steps * self.elapsed_s / self.limit_s))

@@ -1,0 +1,120 @@
+"""Train for some minutes from a file of weights, and put the result in its place.
+
+    python tools/train_leg.py small.safetensors --minutes 140 +experiment=small_cpu_long textures=videos/
+
+The same command runs the next leg, on any machine that has this file and the .json beside it.
+"""
+
+import json
+import subprocess
+import sys
+from argparse import Namespace
+from collections.abc import Sequence
+from math import inf
+from pathlib import Path
+
+from omegaconf import DictConfig
+
+from retracker.commands.shell import check_folder, say
+from retracker.configuration import compose_config, quoted, run_command
+from retracker.media.files import write_text
+from retracker.options import OneLineParser
+from retracker.overrides import stated_keys
+from retracker.training.summary import TRACKER, read_record
+from retracker.training.weight_files import convert
+
+SCHEDULE = "module.optimisation.schedule"
+CLOCK = "retracker.training.clock.ByTheClock"
+FIRST_WARMUP = 0.1  # share of the first leg, whose layers are random
+LATER_WARMUP = 0.04  # only the optimiser's moments are new
+OWN_KEYS = ("resume", "finish", "paths.output_dir")
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run one leg; returns the exit code of its training."""
+    args = parse(argv)
+    legs = read_legs(args.weights)
+    cfg = compose_config("train", args.overrides, strict=True)
+    check_folder("weights", args.weights.parent)
+    folder = args.weights.with_name(f"{args.weights.stem}_runs") / f"leg{len(legs) + 1}"
+    overrides = [*overrides_of_leg(args, cfg, legs), f"paths.output_dir={quoted(folder)}", "resume=auto"]
+    say(f"leg {len(legs) + 1} trains for {args.minutes:g} minutes in {folder}")
+    if code := train([*overrides, "finish=false"]):
+        return code
+
+    record = read_record(folder)
+    if record is None:
+        raise OSError(f"{folder}: the record of this leg could not be written")
+    legs.append({"steps": record["steps"], "clips": record["total_clips"], "arguments": list(argv)})
+    num_steps = sum(leg["steps"] for leg in legs)
+    result = folder / "checkpoints" / "last.ckpt"
+    if args.last:
+        if code := train([f"part_limit={num_steps}", *overrides, f"total_steps={record['steps']}"]):
+            return code
+        result = folder / TRACKER
+
+    try:
+        convert(result, args.weights, half=True, without_dinov2=True)
+    except ValueError:  # it has no DINOv2, or one that was trained
+        convert(result, args.weights, half=True)
+    write_text(args.weights.with_suffix(".json"), json.dumps(legs, indent=1) + "\n")
+    say(f"leg {len(legs)} has ended: {args.weights} has been trained for {num_steps:,} steps in all")
+    return 0
+
+
+def parse(argv: Sequence[str]) -> Namespace:
+    parser = OneLineParser(prog="train_leg.py", description=__doc__.splitlines()[0])
+    parser.add_argument("weights", type=Path, help="a .safetensors file, which the first leg creates")
+    parser.add_argument("--minutes", type=float, required=True, help="from the first step to the last")
+    parser.add_argument("--last", action="store_true", help="decay the rate, and then fit the other parts")
+    parser.add_argument("overrides", nargs="*", help="those of retracker train")
+    args = parser.parse_intermixed_args(argv)
+    if args.weights.suffix != ".safetensors":
+        raise ValueError(f"{args.weights}: expected a name that ends in .safetensors")
+    if not 0 < args.minutes < inf:
+        raise ValueError(f"--minutes: expected a number above 0, got {args.minutes:g}")
+    for key in stated_keys(args.overrides):
+        if key in OWN_KEYS:
+            raise ValueError(f"{key}: a leg sets this itself, so leave it out")
+    return args
+
+
+def read_legs(weights: Path) -> list[dict]:
+    """The legs that made these weights. Raises ValueError if their record or the weights are missing."""
+    record = weights.with_suffix(".json")
+    if weights.exists() != record.exists():
+        raise ValueError(
+            f"a further leg needs both {weights} and {record}; to begin anew, name another file, "
+            "and give any weights to start from as ckpt="
+        )
+    return json.loads(record.read_bytes()) if record.exists() else []
+
+
+def overrides_of_leg(args: Namespace, cfg: DictConfig, legs: Sequence[dict]) -> list[str]:
+    """The user's overrides, and those that make a run continue the earlier legs."""
+    overrides = [
+        f"{SCHEDULE}.warmup_share={LATER_WARMUP if legs else FIRST_WARMUP}",
+        *args.overrides,
+        f"+callbacks.clock={{_target_: {CLOCK}, minutes: {args.minutes}, total_steps: {cfg.total_steps}}}",
+    ]
+    if not args.last:
+        overrides.append(f"{SCHEDULE}.final=1.0")
+    if legs:
+        num_steps = sum(leg["steps"] for leg in legs)
+        forced_until = max(0, cfg.module.supervision.forced_writes_until - num_steps)
+        overrides += [
+            f"ckpt={quoted(args.weights)}",
+            "ckpt_skip=[]",
+            f"seed={cfg.seed + len(legs)}",  # new clips
+            f"module.supervision.forced_writes_until={forced_until}",
+        ]
+    return overrides
+
+
+def train(overrides: Sequence[str]) -> int:
+    """Train in a process of its own, since Lightning repeats its command line for each further device."""
+    return subprocess.call([sys.executable, "-m", "retracker.train", *overrides])
+
+
+if __name__ == "__main__":
+    sys.exit(run_command(main))
