@@ -39,6 +39,7 @@ from retracker.data.availability import (
 from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.options import OneLineParser
 from retracker.overrides import (
+    OF_THE_NETWORK,
     dotted,
     is_referred_to,
     is_within,
@@ -190,13 +191,9 @@ def _unread_keys(name: str, cfg: DictConfig, overrides: Sequence[str]) -> Iterat
     """The keys of an unresolved configuration that neither the code nor an interpolation reads."""
     config: Any = OmegaConf.to_container(cfg)
     stated = stated_keys(overrides)
-    yield from (key for key in stated if is_within(key, "hydra") and key != "hydra.searchpath")
+    yield from (key for key in stated if _is_idle(key, cfg) and not is_referred_to(key, config))
     for section in unbuilt_sections(config):  # an experiment may have values for parts that are left out
         yield from (key for key in stated if is_within(key, section))
-    for key in stated:
-        section = key.rpartition(".")[0]
-        if section in SAMPLERS and section in idle_samplers(cfg) and not is_referred_to(key, config):
-            yield key
     for unknown in unknown_keys(config, _known_keys(name, config)):
         if is_referred_to(unknown, config):
             continue
@@ -204,6 +201,16 @@ def _unread_keys(name: str, cfg: DictConfig, overrides: Sequence[str]) -> Iterat
             yield from by_user
         elif not is_referred_to(unknown, _all_yaml()):  # it may be for a dataset that this run has replaced
             yield unknown
+
+
+def _is_idle(key: str, cfg: DictConfig) -> bool:
+    """Whether a key exists, but means nothing to the code of this run."""
+    section = key.rpartition(".")[0]
+    if section in SAMPLERS:
+        return section in idle_samplers(cfg)
+    if key == "trainer.max_epochs":  # the only epoch never ends
+        return cfg.trainer.max_epochs != -1
+    return section == "by_memory" or (is_within(key, "hydra") and key != "hydra.searchpath")
 
 
 def _all_yaml() -> list[str]:
@@ -232,12 +239,15 @@ def _suggestion(name: str, cfg: DictConfig, key: str, overrides: Sequence[str]) 
     if key.startswith("part.") and any(is_within(key, section) for section in unread):
         return "; only the parts in part=[...] are fitted."
     added = [each for each in stated_keys(word for word in overrides if word.startswith("+")) if "." in each]
-    unsuited = [key, *unread, *added, *idle_samplers(cfg)]  # an added key may be misspelt, too
-    if key.rpartition(".")[0] in SAMPLERS:  # they are for training
-        unsuited.append("data.val")
+    unsuited = [key, *unread, *added]  # an added key may be misspelt, too
+    if not config.get("train_network", True):
+        unsuited += OF_THE_NETWORK
     keys = [each for each, _ in dotted(config) if not any(is_within(each, other) for other in unsuited)]
     groups = [group.removeprefix("+") for group in (*_groups(name), *NESTED_GROUPS[name])]
     hint = suggestion(key, [*keys, *groups])
+    if any(sampler in hint for sampler in SAMPLERS):  # only then, since it imports the datasets
+        idle = tuple(idle_samplers(cfg))
+        hint = suggestion(key, [each for each in keys if not each.startswith(idle)])
     has_plus = any(word.startswith(f"+{key}=") for word in overrides)
     return f"{hint} That needs no plus." if hint and has_plus else hint
 

@@ -17,6 +17,8 @@ SYNONYMS = MappingProxyType(
     }
 )
 BUILT_BY_NAME = ("part", "callbacks")  # sections of which each entry is built from its _target_
+OF_THE_NETWORK = ("module", "trainer.max_steps", "ckpt_skip", "train_only")  # parts do not read them
+SECONDARY = ("selection.", "part.", "callbacks.", "data.val.")  # their keys are seldom the ones meant
 REFERENCE = re.compile(r"\$\{\s*(?:oc\.[\w.]+:[\s'\"]*)?(\.*)([\w.-]+)")  # ${..key} or ${oc.select:key}
 SIMILARITY = 0.8  # of a misspelt name to the right one, as difflib measures it
 
@@ -79,8 +81,9 @@ def suggestion(key: str, known: Collection[str]) -> str:
     """A suffix for an error message that suggests the known key or group that was probably meant, if any."""
     known = [each for each in known if each != key and not is_within(each, "by_memory")]
     section, _, name = key.rpartition(".")
-    if section.startswith("tracking.") and "tracking.settings" in known:  # as an evaluation would take it
-        return f"; did you mean model.{key}?"
+    is_of_stage = section.startswith("tracking.") and section.split(".")[1] not in ("layers", "borrowed")
+    if is_of_stage and "tracking.settings" in known:  # as an evaluation would take it
+        return f"; did you mean model.{key.replace('.settings.', '.')}?"
     namesakes: dict[str, list[str]] = {}
     for each in known:
         namesakes.setdefault(each.partition("@")[0].rpartition(".")[2], []).append(each)
@@ -94,8 +97,8 @@ def _nearest(key: str, candidates: Sequence[str]) -> str:
     """The candidate that shares most sections with a key; of several, a group or the outermost key."""
     sections = set(key.split(".")[:-1])
 
-    def distance(candidate: str) -> tuple[int, int]:
+    def distance(candidate: str) -> tuple[int, bool, int]:
         path = candidate.partition("@")[0].split(".")
-        return -len(sections.intersection(path)), len(path)
+        return -len(sections.intersection(path)), candidate.startswith(SECONDARY), len(path)
 
     return min(candidates, key=distance)

@@ -118,9 +118,7 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     check_kinds({"model": type(module.net), "data": type(data)})
     check_start(cfg, module, resume, stated)
     note_phase("reading the validation videos")
-    if will_finish(cfg, module.net) or any(key.startswith(("part.", "selection.")) for key in stated):
-        finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
-        finishing.build_selection(cfg)
+    check_parts(cfg, module.net, stated)
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
     keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
@@ -137,6 +135,16 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
         explain_error(error, data, cfg)
         raise
     return trainer
+
+
+def check_parts(cfg: DictConfig, net: nn.Module, stated: Sequence[str]) -> None:
+    """Name a mistake in the settings of the parts before the training, not after it."""
+    of_parts = [key for key in stated if key.startswith(("part.", "selection."))]
+    if of_parts or will_finish(cfg, net):
+        finishing.build_parts(cfg)
+        finishing.build_selection(cfg)
+    if of_parts and not will_finish(cfg, net):
+        log.warning("this run fits no parts (finish=false), so it does not use %s", ", ".join(of_parts))
 
 
 def describe_run(cfg: DictConfig, data: StreamModule) -> None:

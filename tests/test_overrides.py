@@ -28,6 +28,7 @@ def refusal(capsys):
         ("optim.learning_rate=1e-4", LR),
         ("max_steps=3", "total_steps or trainer.max_steps"),
         ("batch_size=3", "data.batch_size"),
+        ("num_frames=3", "data.train.synthetic.num_frames"),
         ("recompute.folow=1", "recompute.follow"),
         ("backbone=resnet18_fpn", "backbone@model.backbone"),
         ("tracking.verifier.enabled=false", "model.tracking.verifier.enabled"),
@@ -36,6 +37,19 @@ def refusal(capsys):
 def test_an_unread_key_is_refused_with_the_one_that_was_meant(refusal, plus, word, meant):
     ending = " That needs no plus.\n" if plus else "\n"
     assert refusal(plus + word).endswith(f"did you mean {meant}?{ending}")
+
+
+@pytest.mark.parametrize(
+    ("words", "meant"),
+    [
+        ("trainer.max_epochs=3", "total_steps"),
+        ("by_memory.batch_size=3", "data.batch_size"),
+        ("tracking.settings.verifier.enabled=false", "model.tracking.verifier.enabled"),
+        ("+experiment=parts ckpt=tiny lr=1", "part.verifier."),
+    ],
+)
+def test_the_suggested_key_is_one_that_this_run_reads(refusal, words, meant):
+    assert f"did you mean {meant}" in refusal(*words.split())
 
 
 def test_all_unread_keys_are_named_at_once(refusal):

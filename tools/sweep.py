@@ -83,8 +83,7 @@ def sweep(words: Sequence[str]) -> None:
     combinations = combine(overrides)
     site = f"paths={choose(sites(), os.environ, socket.gethostname())}"
     configurations = [
-        compose_config("train", [site, f"+experiment={arguments.experiment}", *each], strict=True)
-        for each in combinations
+        compose_config("train", [site, f"+experiment={arguments.experiment}", *each]) for each in combinations
     ]
     name = arguments.name or f"{arguments.experiment}_{digest(chr(0).join(overrides), 8)}"
     folder = Path(configurations[0].paths.outputs) / "sweeps" / name

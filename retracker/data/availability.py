@@ -11,10 +11,12 @@ from hydra.utils import get_object, instantiate
 from omegaconf import DictConfig, ListConfig, OmegaConf
 
 from retracker.data.download.catalogue import read_catalogue
-from retracker.data.recordings import Pairs, Recordings
 
 VAL = "data.val"
-SAMPLERS = MappingProxyType({"data.window": Recordings, "data.pairing": Pairs})  # what each makes clips of
+# What each makes clips of. These are names, so that --help need not wait for torch.
+SAMPLERS = MappingProxyType(
+    {"data.window": "retracker.data.recordings.Recordings", "data.pairing": "retracker.data.recordings.Pairs"}
+)
 
 
 def sources_of(cfg: DictConfig) -> dict[str, DictConfig]:
@@ -30,7 +32,8 @@ def idle_samplers(cfg: DictConfig) -> list[str]:
         return []
     if not all(isinstance(each, type) for each in classes):  # a function may return any kind
         return []
-    return [key for key, kind in SAMPLERS.items() if not any(issubclass(each, kind) for each in classes)]
+    kinds = {key: get_object(name) for key, name in SAMPLERS.items()}
+    return [key for key, kind in kinds.items() if not any(issubclass(each, kind) for each in classes)]
 
 
 def unusable_sources(cfg: DictConfig, read: Callable[[str, Any], None] | None = None) -> dict[str, str]:

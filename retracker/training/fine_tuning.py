@@ -36,10 +36,11 @@ def config_from(model: Mapping, source: str, skip: Sequence[str], pretrained: st
     if not skip:
         return config
     backbone = build_backbone(config["backbone"])
-    for part, names in parts_to_load(backbone, not_skipped(tensors, skip)):
+    taken = not_skipped(tensors, skip)
+    for part, names in parts_to_load(backbone, taken):
         if part.name in HUB_IDS and names.keys() == part.module.state_dict().keys():
             config = with_variant_of_pretrained(config, pretrained, cache_dir)
-    if "coarse" in skip and "feature_scale" in model["coarse"]:
+    if not any(name.startswith("coarse.") for name in taken) and "feature_scale" in model["coarse"]:
         config["coarse"] = config["coarse"] | {"feature_scale": model["coarse"]["feature_scale"]}
     return config
 
@@ -84,6 +85,10 @@ def start_from(
     released = {} if pretrained == "none" else released_for(net, tensors, pretrained, cache_dir)
     net.load_state_dict(initial | released | tensors)
 
+    if pretrained not in ("auto", "none") and not released:
+        log.warning(
+            "pretrained=%s: replaces no layer that %s holds, unless ckpt_skip names it", pretrained, source
+        )
     if new := new - released.keys():
         log.warning("these tensors are not taken from %s, and start anew: %s", source, enumerate_names(new))
     if changes:

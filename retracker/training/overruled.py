@@ -14,9 +14,11 @@ from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import to_dict
-from retracker.overrides import dotted, is_within
+from retracker.overrides import OF_THE_NETWORK, dotted, is_within
+from retracker.training.fine_tuning import not_skipped
 from retracker.training.module import NetModule
 from retracker.training.optimiser_state import can_continue
+from retracker.training.resume import BEGIN_ANEW
 from retracker.training.run_record import changes
 from retracker.training.summary import read_record
 
@@ -43,7 +45,7 @@ def check_resumed(config: Mapping, module: NetModule, path: Path, stated: Collec
     if not can_continue(module.optimisation, module.net, checkpoint):
         raise ValueError(
             f"{OPTIMISATION}.optimizer: {path} holds the moments of another kind of optimiser; choose that "
-            "one again, or begin a new run with this file as ckpt= and with resume=null"
+            f"one again, or {BEGIN_ANEW}"
         )
     record = read_record(path.absolute().parent.parent)
     if record is None:
@@ -56,15 +58,22 @@ def check_resumed(config: Mapping, module: NetModule, path: Path, stated: Collec
         if key == "pretrained" and external_parts(module.net):  # every start loads those
             continue
         earlier = earlier_values(record, key)
-        if earlier and values.get(key, nothing) not in (nothing, *earlier):
+        is_stated = any(is_within(each, key) for each in stated)
+        if is_stated and earlier and values.get(key, nothing) not in (nothing, *earlier):
             raise ValueError(
                 f"{key}={values[key]}: has no effect on the run of {path}, which began with {earlier[0]}; "
-                "undo this change to resume that run, or begin another in a new folder with resume=null"
+                "leave it out to resume that run, or begin another in a new paths.output_dir"
             )
     changed = changes(record["config"], config)
     check_network(config, module.net_config, changed.keys() & set(stated), str(path))
+    log_changes(changed, stated, path)
+
+
+def log_changes(changed: Mapping[str, list], stated: Collection[str], path: Path) -> None:
     for key, (before, after) in changed.items():
-        if is_within(key, OPTIMISATION) or (key in stated and key != "resume"):
+        if key in OF_THE_START:
+            log.info("resume: the trained weights come from %s, whatever %s says", path, key)
+        elif is_within(key, OPTIMISATION) or (key in stated and key != "resume"):
             log.info("resume: %s changes from %s to %s", key, before, after)
 
 
@@ -83,7 +92,7 @@ def check_network(config: Mapping, net_config: Mapping, stated: Collection[str],
     overruled = overruled_keys(config, net_config)
     for key in overruled.keys() & set(stated):
         raise ValueError(f"{key}: the weights of {source} decide it ({overruled[key]}); leave it out")
-    if DUSTBIN in stated and {"coarse", "coarse.dustbin_bias"}.isdisjoint(config["ckpt_skip"]):
+    if DUSTBIN in stated and not_skipped(["coarse.dustbin_bias"], config["ckpt_skip"]):
         raise ValueError(
             f"{DUSTBIN}: {source} holds a learnt value; leave it out, or begin a new run with "
             "ckpt_skip=[coarse.dustbin_bias]"
@@ -100,7 +109,7 @@ def check_parts_alone(cfg: DictConfig, net_config: Mapping, stated: Collection[s
     fitted_to = with_preset_settings(net_config, config["tracking"], config["model"])
     ignored = overruled_keys(config, fitted_to).keys() - {"model.image_size"}  # the size of the clips
     for key in stated:
-        if key in ignored or key in ("ckpt_skip", "train_only") or is_within(key, OPTIMISATION):
+        if key in ignored or any(is_within(key.rpartition("@")[2], each) for each in OF_THE_NETWORK):
             raise ValueError(
                 f"{key}: has no effect, because this run leaves the network of {cfg.ckpt} as it is; "
                 "each part has its settings under part.NAME, which --cfg job shows"

@@ -21,6 +21,7 @@ from retracker.training.module import trainable
 from retracker.training.summary import read_record
 
 log = logging.getLogger(__name__)
+BEGIN_ANEW = "give this file as ckpt= to a run in a new paths.output_dir, instead of resuming it"
 NEEDED = (  # keys of a checkpoint: Lightning's and those of NetModule
     *("pytorch-lightning_version", "state_dict", "epoch", "global_step", "loops", "callbacks"),
     *("optimizer_states", "lr_schedulers"),
@@ -155,7 +156,7 @@ def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] =
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")
     averaged = (
-        f"{path}: to change train_only or frozen, begin a new run with this file as ckpt= and with "
-        "resume=null, because its averaged tensors are those of other layers"
+        f"{path}: to change train_only or frozen, {BEGIN_ANEW}, "
+        "because its averaged tensors are those of other layers"
     )
     check_fit(trainable(net), checkpoint["ema_state_dict"], averaged)

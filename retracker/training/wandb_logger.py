@@ -14,6 +14,7 @@ from pytorch_lightning.loggers.logger import rank_zero_experiment
 from pytorch_lightning.utilities import rank_zero_only
 from torch import Tensor
 
+from retracker.host import Outage
 from retracker.media.files import write_text
 from retracker.training.callbacks import PatientLogger
 
@@ -92,7 +93,11 @@ class WandbLogger(PatientLogger):
         except TypeError as error:  # an unknown key
             raise ValueError(f"logger: {error}") from None
         except self._wandb.Error as error:
-            raise ValueError(
+            errors = self._wandb.errors
+            may_pass = isinstance(error, errors.CommError) and not isinstance(
+                error, errors.AuthenticationError
+            )
+            raise (Outage if may_pass else ValueError)(  # after an outage, a job is queued again
                 f"logger=wandb: {str(error).rstrip('.')}; without a login or a network, "
                 "add logger.mode=offline"
             ) from None

@@ -74,6 +74,10 @@ def test_a_change_without_effect_is_refused_before_it_is_recorded(stopped, chang
     assert (stopped / "config.yaml").read_text() == recorded
 
 
+def test_a_ckpt_that_only_the_configuration_names_does_not_hinder_resuming(stopped):
+    assert run(stopped, *TRAINED, "resume=auto", "trainer.max_steps=2", "ckpt=tiny").global_step == 2
+
+
 def test_a_resumed_run_may_leave_out_its_ckpt_and_name_it_again(first_start, tmp_path):
     ckpt = f"ckpt={quoted(saved(first_start))}"
     for step, words in enumerate([[ckpt], [], [ckpt]], 1):
@@ -87,6 +91,7 @@ def test_a_resumed_run_may_leave_out_its_ckpt_and_name_it_again(first_start, tmp
         ([*BRIEF, "ckpt=tiny", "model.coarse.pool=4"], "model.coarse.pool"),
         ([*BRIEF, "ckpt_skip=[coarse]"], "ckpt_skip"),
         (["+experiment=parts", "ckpt=tiny", f"{OPTIM}.optimizer.lr=1"], f"{OPTIM}.optimizer.lr"),
+        (["+experiment=parts", "ckpt=tiny", f"optim@{OPTIM}=soap"], f"optim@{OPTIM}"),
         (["+experiment=parts", "ckpt=tiny", "model.memory.period=9"], "model.memory.period"),
     ],
 )
@@ -156,7 +161,7 @@ def test_a_skipped_dinov2_is_that_of_a_new_run_whatever_variant_the_model_names(
 
 
 def test_a_skipped_matcher_has_the_scale_of_its_configuration(first_start):
-    words = [f"ckpt={quoted(saved(first_start))}", "ckpt_skip=[coarse]", "+model.coarse.feature_scale=4.0"]
+    words = [f"ckpt={quoted(saved(first_start))}", "ckpt_skip=[coarse.*]", "+model.coarse.feature_scale=4.0"]
     assert module_of(*words).net_config["coarse"]["feature_scale"] == 4.0
 
 

@@ -9,6 +9,7 @@ from training_runs import NO_VALIDATION, SMALL, run
 
 from retracker.configuration import compose_config
 from retracker.finishing import fitting_of
+from retracker.host import Outage
 from retracker.training.summary import read_history
 from retracker.training.wandb_logger import WandbLogger
 
@@ -67,3 +68,9 @@ def test_a_missing_package_is_named(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "wandb", None)
     with pytest.raises(ValueError, match="pip install wandb"):
         WandbLogger(str(tmp_path), "today")
+
+
+@pytest.mark.parametrize(("cause", "raised"), [("CommError", Outage), ("AuthenticationError", ValueError)])
+def test_only_a_lost_connection_is_worth_another_start(cause, raised, tmp_path):
+    with patch.object(wandb, "init", side_effect=getattr(wandb.errors, cause)("no")), pytest.raises(raised):
+        _ = WandbLogger(str(tmp_path), "today", mode="offline").experiment  # as Lightning does first
