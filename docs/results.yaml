@@ -31,12 +31,11 @@ davis_others:
 
 models:
   method: python tools/benchmark.py --ckpt NAME --table, for 100 points in 640 x 480 pixels, frame by frame
-  machine: two shared cores of an AMD EPYC (Zen 3); on a quiet machine of that kind, tiny has 16 to 17 frames/s
+  machine: two otherwise idle cores of an Intel Xeon at 2.0 GHz; the median of three runs
   columns: [weights, network, file, frames/s]
   rows:
-    - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, 10.0]
-    - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, ""]
-    - ["`dino-v1`", the same network with earlier weights, 5.7 MB, 2.2]
+    - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, 10.4]
+    - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, 2.2]
 
 eight:
   method: >-
@@ -122,11 +121,22 @@ dogman:
 dino_pairs:
   method: as dogman; poses of 34 pairs of AliceVision's Buddha, by OpenCV's MAGSAC at 1 pixel, over ten orders of the matches
   machine: x86 CPU
-  columns: [score, "`tiny`", "`dino-v1`"]
+  columns: [score, "`tiny`", "`dino`"]
   rows:
     - ["matches within 3 pixels on `v_dogman`, percent", 89.1, 90.4]
-    - ["pose AUC@10, `corners=1024, mutual=True`", 71, 65]
-    - ["pose AUC@10, the default grid", 71, 70]
+    - ["pose AUC@10, `corners=1024, mutual=True`", 71, 72]
+    - ["pose AUC@10, the default grid", 71, 66]
+
+overlap:
+  method: >-
+    PairMatcher.check_overlap with its defaults; the unrelated images are frames of 107 free videos, paired at random
+    across scenes
+  machine: x86 CPU
+  columns: [pairs that are said to overlap, "`tiny`", "`dino`"]
+  rows:
+    - [200 pairs of frames from unrelated videos, 0, not measured]
+    - ["5 pairs of `v_dogman`", 5, 5]
+    - [34 pairs of the Buddha, 32, 31]
 
 small_cpu:
   method: >-
