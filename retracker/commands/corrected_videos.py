@@ -76,7 +76,7 @@ def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:
     """Choose the videos that a project of the app has labels of. Most videos of a study have none."""
     by_video, _ = labels_by_video(path, LabelledVideo(None))
     if edited := listed(videos_with_edited_tracks(path)):
-        say(f"{path}: only the app applies exchanges of animals, and intervals marked as wrong ({edited})")
+        say(f"{path}: exchanges and wrong intervals are applied only to the study's own results ({edited})")
     return _with_labels(path, by_video, videos, may_lack=True) if by_video else []
 
 

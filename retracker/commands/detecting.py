@@ -2,9 +2,10 @@
 
 import shlex
 from argparse import Namespace
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
+from typing import NamedTuple
 
 from torch import nn
 
@@ -106,9 +107,15 @@ def without_unused(args: Namespace) -> Namespace:
     return Namespace(**vars(args) | dict.fromkeys(unused))
 
 
-def facts_of(path: Path, detector: Detector) -> list:
+class DetectorFacts(NamedTuple):
     """What tells a detector's run from others."""
-    return [sha256(path.read_bytes()).hexdigest(), detector.keyframes.tolist()]
+
+    sha256: str
+    keyframes: Sequence[Sequence[float]]
+
+
+def facts_of(path: Path, detector: Detector) -> DetectorFacts:
+    return DetectorFacts(sha256(path.read_bytes()).hexdigest(), detector.keyframes.tolist())
 
 
 def run(

@@ -13,14 +13,15 @@ from retracker.media.labels.tracked_video import tracked_video
 
 def with_earlier_corrections(request: Request, planned: str) -> Request:
     """Take over the latest run that differs only by its keyframes, if its tracks were saved."""
+    origin = request.uncorrected_run or request.run
     runs = [
-        (files.name, written.contents.run)
+        (files.name, written.contents)
         for files in _of_video(request, planned)
         for written in files.written.values()
-        if written.contents.uncorrected_run == request.run
+        if written.contents.uncorrected_run == origin or written.contents.run == request.uncorrected_run != ""
     ]
-    for name, run in reversed(runs):
-        corrected = replace(request, run=run, uncorrected_run=request.run)
+    for name, contents in reversed(runs):
+        corrected = replace(request, run=contents.run, uncorrected_run=contents.uncorrected_run)
         done = ResultFiles(corrected, name)
         if done.has_tracks() or done.is_complete():
             return corrected

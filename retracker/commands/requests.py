@@ -3,7 +3,9 @@
 import hashlib
 import json
 from argparse import Namespace
+from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from torch import nn
@@ -14,9 +16,9 @@ from retracker.commands.inputs import is_live
 from retracker.commands.output_names import stored_name
 from retracker.commands.points import Names
 from retracker.commands.result_files import INDEX, Request, names_hash
+from retracker.commands.result_folder import video_fingerprint
 from retracker.detection.detector import Detector
 from retracker.media.camera import source_name
-from retracker.media.files import fingerprint
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.tracking.checks import check_tracker
@@ -32,10 +34,15 @@ class RunFacts(NamedTuple):
     """All that the tracks of a run depend on."""
 
     video: list[str]
-    queries: list | str
+    queries: detecting.DetectorFacts | str
     names: object
     weights: object
     options: dict[str, object]
+
+    def for_video(self, video: list[str], keyframes: Sequence[Sequence[float]]) -> "RunFacts":
+        """Those of the same detector with another video and its keyframes."""
+        assert isinstance(self.queries, detecting.DetectorFacts)
+        return self._replace(video=video, queries=self.queries._replace(keyframes=keyframes))
 
     def digest(self) -> str:
         return hashlib.sha256(json.dumps(self, sort_keys=True, default=str).encode()).hexdigest()[:24]
@@ -68,19 +75,24 @@ def identified(
     request = replace(request, run=run_hash(args, model, source, queries, names))
     if isinstance(queries, Detector) and len(queries.keyframes):
         uncorrected = replace(queries, keyframes=queries.keyframes[:0])
-        return replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
-    is_of_app = "given_keyframes" in args  # it gives all keyframes, so the earlier ones were removed
-    return request if is_of_app else with_earlier_corrections(request, name)
+        request = replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
+        if args.keyframes is not None:  # else they are a study's labels, which its review applies
+            return request
+    return with_earlier_corrections(request, name)
 
 
 def run_hash(
     args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
 ) -> str:
     """What tells this run from others: its video, queries, weights and options."""
-    video = [stored_name(args.out, source.where), fingerprint(source.files)]
+    video = video_facts(args.out, source.where, source.files)
     if source.is_stills:
         video.append(names_hash(source.images))
     return run_facts(args, model, video, queries, names).digest()
+
+
+def video_facts(out: Path, video: str, files: Sequence[Path]) -> list[str]:
+    return [stored_name(out, video), video_fingerprint(out, files)]
 
 
 def run_facts(

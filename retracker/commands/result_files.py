@@ -8,7 +8,7 @@ import json
 import shutil
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from itertools import count, takewhile
@@ -18,6 +18,7 @@ from typing import Any
 from retracker import host
 from retracker.commands import output_names
 from retracker.commands.output_names import HIDDEN, folded
+from retracker.commands.reviewed_files import Review, read_review, unreviewed_path
 from retracker.commands.shell import Stop, say
 from retracker.media.files import fingerprint, flush, lock_file, open_npz, remove_partial_files, replacing
 from retracker.media.track_formats import TRACK_FORMATS
@@ -26,6 +27,8 @@ from retracker.media.tracked_images import INDEX_ENDING
 RECORD_VERSION = 1
 UNKNOWN_RUN = "?"
 POLL_S = 0.5
+WRITER_POLL_S = 0.01
+REVIEWED = " reviewed "  # in a format's options, before the checksum of the .npz from which it was made
 INDEX = "index"  # the table of a result's stills, which is kept like one of its formats
 ENDINGS = {kind: export.ending for kind, export in TRACK_FORMATS.items()} | {INDEX: INDEX_ENDING}
 
@@ -104,6 +107,7 @@ class ResultFiles:
         self.request = request
         self.name = name
         self.written: dict[str, Written] = {}  # by format, in the order in which they were written
+        self._made_from: dict[str, str] = {}  # by format, its options when the .npz was read
         self._record = output_names.record_of(request.out, name)
         with suppress(OSError, ValueError, LookupError, TypeError):  # then nothing is known, and all is kept
             record = json.loads(self._record.read_bytes())
@@ -127,7 +131,19 @@ class ResultFiles:
         written, request = self.written.get(kind), self.request
         if written is None or not written.contents.is_finished or not request.run:
             return False
-        return (written.contents.run, written.options) == (request.run, request.formats.get(kind, ""))
+        options = written.options.partition(REVIEWED)[0]
+        if (written.contents.run, options) != (request.run, request.formats.get(kind, "")):
+            return False
+        return written.options == self._options(kind) or not self.is_unchanged(kind)
+
+    def review(self) -> Review | None:
+        """The note of the .npz, if a study's edits were written into it."""
+        return read_review(self.path("npz"))
+
+    def _options(self, kind: str) -> str:
+        """The other formats are made from the .npz, and so depend on its review."""
+        review = None if kind in ("npz", INDEX) else self.review()
+        return self.request.formats.get(kind, "") + (f"{REVIEWED}{review.checksum}" if review else "")
 
     def missing(self) -> list[str]:
         """The formats that remain to be written."""
@@ -158,6 +174,9 @@ class ResultFiles:
                 say(f"{self.path(kind)} still has the tracks of an earlier run; {remedy}")
 
     def is_unchanged(self, kind: str) -> bool:
+        """Whether a file is as a run or a study's review has left it."""
+        if kind == "npz" and kind in self.written and self.review() is not None:
+            return True
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
 
     def has_tracks(self) -> bool:
@@ -194,8 +213,7 @@ class ResultFiles:
     def make_room(self, contents: Contents) -> dict[str, OSError]:
         """Move aside all that is worth keeping, under one name and with its index. Return what failed."""
         kinds = self.worth_keeping(contents)
-        names = (f"{self.name}_earlier{number}" for number in count(1))
-        name = next(name for name in names if not any(self.path(kind, name).exists() for kind in ENDINGS))
+        name = self.earlier_name()
         errors = {}
         if kinds and INDEX not in kinds and INDEX in self.written:  # it also serves the files that stay
             try:
@@ -212,6 +230,11 @@ class ResultFiles:
                 say(f"kept the earlier {self.path(kind).name} as {self.path(kind, name)}")
         return errors
 
+    def earlier_name(self) -> str:
+        """Choose an unused name for files that are moved aside."""
+        names = (f"{self.name}_earlier{number}" for number in count(1))
+        return next(name for name in names if not any(self.path(kind, name).exists() for kind in ENDINGS))
+
     @cached_property
     def _of_other_stills(self) -> list[str]:
         """The formats, asked for or not, whose frames are not the first of this run's stills."""
@@ -224,18 +247,32 @@ class ResultFiles:
     def writing(self, kind: str, contents: Contents) -> Iterator[Path]:
         """Yield where to write a format, once ``make_room`` has moved aside what is worth keeping there."""
         path = self.path(kind)
-        earlier = self.written.pop(kind, None)
-        self._save_record()  # after a kill in between, the new file must not pass for an edited one
-        remove_partial_files(path)
-        try:
-            yield path
-            flush(path)
-            options = self.request.formats[kind]
-            earlier = Written(contents=contents, options=options, fingerprint=fingerprint([path]))
-        finally:
-            if earlier is not None and path.is_file():
-                self.written[kind] = earlier
-                self._save_record()
+        with only_writer(self.request.out, self.name) if kind == "npz" else nullcontext():
+            earlier = self.written.pop(kind, None)
+            self._save_record()  # after a kill in between, the new file must not pass for an edited one
+            remove_partial_files(path)
+            try:
+                yield path
+                flush(path)
+                if kind == "npz":
+                    unreviewed_path(path).unlink(missing_ok=True)
+                self.record(kind, contents)
+            finally:
+                if kind not in self.written and earlier is not None and path.is_file():
+                    self.written[kind] = earlier
+                    self._save_record()
+
+    def record(self, kind: str, contents: Contents) -> None:
+        """Note a file that has just been written."""
+        options = self._made_from.get(kind) or self._options(kind)
+        self.written[kind] = Written(
+            contents=contents, options=options, fingerprint=fingerprint([self.path(kind)])
+        )
+        self._save_record()
+
+    def begin_converting(self) -> None:
+        """Note which review the .npz has before it is read, since the app may write a later one."""
+        self._made_from = {kind: self._options(kind) for kind in self.request.formats}
 
     def _save_record(self) -> None:
         source = output_names.stored_name(self.request.out, self.request.video)
@@ -270,6 +307,15 @@ def claim(request: Request, planned: str, taken: Collection[str], stop: Stop) ->
         if obstacles:
             say(f"{obstacles[0]}, so these results are named {name}_tracks")
         yield files
+
+
+@contextmanager
+def only_writer(out: Path, name: str) -> Iterator[None]:
+    """Take turns at an .npz and its record: the app writes its review while a job tracks the video again."""
+    with ExitStack() as lock:
+        while not _try_lock(out / HIDDEN / f"{folded(name)}.writing", lock):
+            time.sleep(WRITER_POLL_S)
+        yield
 
 
 def _wait_for_run(request: Request, locks: ExitStack, stop: Stop) -> bool:

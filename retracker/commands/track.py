@@ -13,7 +13,18 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import checking, corrections, detecting, jobs, measure, points, shell, tables, writing
+from retracker.commands import (
+    checking,
+    corrections,
+    detecting,
+    jobs,
+    measure,
+    points,
+    shell,
+    studies,
+    tables,
+    writing,
+)
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.corrected_videos import corrected_videos
 from retracker.commands.forecast import Forecast, Workload, draw_trial, stages_left, workload_of
@@ -30,6 +41,7 @@ from retracker.commands.result_files import (
     earlier_files,
     stills_hash,
 )
+from retracker.commands.result_folder import note_failure
 from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
@@ -63,12 +75,13 @@ class Outcome(NamedTuple):
     state: str
     contents: Contents | None = None
     code: int = 0  # to exit with
+    cause: str = ""  # of a failure
 
 
 def run(args: Namespace) -> int:
     """Track each video; one that fails does not stop the others. Returns the exit code."""
     check_arguments(args)
-    args = detecting.without_unused(args)
+    args = studies.for_study(detecting.without_unused(args))
     window, videos = chosen_window(args), videos_named(args.video)
     number, num_parts = args.part or (1, 1)
     part = slice(number - 1, None, num_parts)
@@ -148,12 +161,14 @@ class Batch:
         ):
             if isinstance(outcome, ChildProcessError):
                 shell.complain(PROGRAM, f"{title_of(self.videos[index])}{outcome}")
-                outcome = Outcome("failed", code=FAILURE)
+                outcome = Outcome("failed", code=FAILURE, cause=str(outcome))
             outcomes[index] = outcome
             self.finish(index, outcome)
         return outcomes
 
-    def finish(self, index: int, _outcome: Outcome) -> None:
+    def finish(self, index: int, outcome: Outcome) -> None:
+        if detecting.has_detector(self.args) and self.args.out.is_dir() and outcome.state != "not begun":
+            note_failure(self.args.out, self.videos[index].where, outcome.cause)
         if self.forecast is not None:
             self.forecast.finish(index)
 
@@ -191,9 +206,13 @@ class Batch:
 
         def action() -> None:
             nonlocal outcome
-            outcome = track_video(
-                self.args_for(video), self.model, video, self.names[index], stop, self.taken
-            )
+            try:
+                outcome = track_video(
+                    self.args_for(video), self.model, video, self.names[index], stop, self.taken
+                )
+            except shell.FAILURES as error:
+                outcome = Outcome("failed", cause=writing.reason_of(error).removeprefix(title_of(video)))
+                raise
 
         with ExitStack() as stack:
             if self.forecast is not None:
@@ -278,6 +297,7 @@ def track_video(
         if files is None:
             return Outcome("not begun")
         files.mark_corrected()
+        studies.apply_review(args, files)
         if request.uncorrected_run and isinstance(queries, Detector) and not len(queries.keyframes):
             say(f"{video} keeps its earlier corrections; for tracks without them, choose another --out")
         if not files.is_complete():
@@ -287,7 +307,7 @@ def track_video(
         say(f"skipped {video}, which is done: {files.path(kind)}")
         if failures := writing.begin_result(files, contents):
             raise ValueError("; ".join(failures.values()))
-        return Outcome("done before", contents)
+        return Outcome("done before", studies.as_reviewed(contents, files))
 
 
 def finish_video(
@@ -304,9 +324,7 @@ def finish_video(
     journal = Journal(args.out / HIDDEN / run) if run else None
     failures: list[str] = []
     if files.has_tracks():
-        result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
-        result = names.given_to(result)  # an older file lacks some
-        result = replace(result, **describe_images(source, len(result.tracks)))  # they may have new names
+        result, contents = saved_result(files, names, source), files.written["npz"].contents
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
         result = replace(result, predicted=names.predicted)
@@ -335,7 +353,15 @@ def finish_video(
         raise ValueError("; ".join(failures))
     if journal is not None and not files.missing():
         journal.remove()
-    return Outcome("tracked" if contents.is_finished else "stopped", contents)
+    return Outcome("tracked" if contents.is_finished else "stopped", studies.as_reviewed(contents, files))
+
+
+def saved_result(files: ResultFiles, names: Names, source: FrameSource) -> TrackResult:
+    """Read the tracks from which further formats are made."""
+    if files.review():
+        return studies.reviewed_tracks(files)
+    result = names.given_to(read_tracks(files.path("npz")))  # an older file lacks some
+    return replace(result, **describe_images(source, len(result.tracks)))  # they may have new names
 
 
 def checked(
@@ -427,6 +453,8 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
         names = names._replace(predicted=predicted)
     elif "given_keyframes" in args:  # by the browser app
         detector = replace(detector, keyframes=args.given_keyframes)
+    else:
+        detector = studies.with_labels(detector, args, source)
     return detector, names
 
 
@@ -462,7 +490,7 @@ def print_overview(videos: Sequence[Video], outcomes: Mapping[int, Outcome]) -> 
     line = "{:<11}  {:>9}  {:>7}  {:>7}  {:>8}  {}".format
     say(line("", "frames", "points", "visible", "doubtful", "video"))
     for index, video in enumerate(videos):
-        state, contents, _ = outcomes.get(index, Outcome("not begun"))
+        state, contents, *_ = outcomes.get(index, Outcome("not begun"))
         cells: list[object] = ["-"] * 4
         if contents is not None:
             shares = [

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
-from retracker.commands import measure, shell
+from retracker.commands import measure, shell, studies
 from retracker.commands.earlier_corrections import name_lacking_corrections
 from retracker.commands.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.commands.shell import FAILURES, Stop, say
@@ -50,6 +50,7 @@ def write_result(
         try:
             with suppress(InterruptedError), files.writing(kind, contents) as path:
                 write_format(path, kind, result, files.request.video, source, args, drawing)
+            result = studies.with_review(result, args, files) if kind == "npz" else result
         except FAILURES as error:
             failures[kind] = not_written(files.path(kind), error)
             if isinstance(error, SavedBeside):

@@ -1,58 +1,102 @@
-"""Giving a session the tracks of its result on disk, together with the labels that it has."""
+"""Applying the edits of a video to the detector's tracks, which gives its reviewed tracks.
 
-from collections.abc import Mapping
+Labels and marks hold for any tracks. Exchanges and settled intervals belong to those on which they were made.
+"""
+
+from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from math import dist
 from unicodedata import normalize
 
 import numpy as np
 
+from retracker.commands.result_folder import Result
+from retracker.demo.descriptions import SETTLED, About
 from retracker.demo.detector import (
     columns_by_animal,
-    exchanges_animals,
-    named_by_labels,
+    in_order,
+    order_by_labels,
     sorted_labels,
     sorted_marks,
 )
-from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, UserError, naming, point_names
-from retracker.demo.results import Result
-from retracker.demo.review import check_video
+from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, Point, UserError, naming, point_names
+from retracker.demo.review import check_video, open_tracks
 from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.worker import entries_of
+from retracker.detection.spreading import REACH
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.records import Provenance
 from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
+from retracker.results.review import APPROVED
 
 
 def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
-    """Take the tracks of a result that is new to a loaded session, unless its own are worth more."""
+    """Apply a loaded session's edits to a result, unless it has the outcome already."""
     with session.lock:
-        if not session.is_loaded or session.result == result.identity or session.job.active:
+        if not session.is_loaded or session.job.active or not _is_new(session, result):
             return
-        if _is_only_a_part(session, result):
-            return
+        about = session.stored or {}
+        is_own = bool(about.get("points") or about.get("result"))
+        # Of a video that the project does not know, only the file has the review.
+        is_inherited = not is_own and result.review is not None and bool(result.review.edits)
+        path = (
+            result.path if is_inherited or not (result.review and result.contents.run) else result.unreviewed
+        )
         try:
-            with naming(result.path, result.path.name):
-                tracks = read_tracks(result.path)
-            check_video(tracks, session.clip, result.path.name)
-            names, _ = _names_and_roles(tracks, scheme, renamed)
-            if _keeps_review(session, result, tracks, names):
-                session.result = result.identity
-                return
+            with naming(path, path.name):
+                tracks = read_tracks(path)
+            check_video(tracks, session.clip, path.name)
             # A video that nobody has worked on needs no copy of its result.
-            is_own = session.edited or (session.stored or {}).get("result")
-            with nullcontext() if is_own else session.derived():
-                _take(session, tracks, scheme, renamed)
-                if _ends_early(session, result):
-                    session.shorten(result.contents.num_frames)
+            with nullcontext() if is_own or session.edited else session.derived():
+                _apply(
+                    session,
+                    result,
+                    tracks,
+                    scheme,
+                    renamed,
+                    is_reviewed=path == result.path and bool(result.review),
+                )
         except UserError as error:
             session.fault = f"{error}; to track the video again, move that file away and press Apply"
         else:
             session.result = result.identity
             session.fault = ""
+            session.forget_history()  # undoing an answer must not bring back the earlier tracks
+
+
+def _apply(
+    session: Session,
+    result: Result,
+    tracks: TrackResult,
+    scheme: Scheme,
+    renamed: Mapping[Role, Role],
+    *,
+    is_reviewed: bool,
+) -> None:
+    if not result.contents.run:  # it has all points, and only named ones would replace their namesakes
+        session.edit(points={key: point for key, point in session.points.items() if point.name})
+        open_tracks(session, tracks, result.path.name)
+    elif not is_reviewed and _can_replay(session, result, tracks):
+        _replay(session, tracks)
+    else:
+        _take(session, tracks, scheme, renamed, is_reviewed=is_reviewed)
+    if _ends_early(session, result):
+        session.shorten(result.contents.num_frames)
+
+
+def _is_new(session: Session, result: Result) -> bool:
+    """Whether a result has tracks that the session should take."""
+    if session.result == result.identity:
+        return False
+    if not result.contents.run:  # the app has written it, so it serves only if the session's own are lost
+        about = session.stored or {}
+        is_expected = not about.get("frames") or any(entry.get("tracks") for entry in about["points"])
+        return is_expected and session.is_stored and not any(one.has_track for one in session.points.values())
+    return not (_is_only_a_part(session, result) or _repeats_reviewed(session, result))
 
 
 def _is_only_a_part(session: Session, result: Result) -> bool:
@@ -65,23 +109,64 @@ def _is_only_a_part(session: Session, result: Result) -> bool:
     return not (contents.is_finished and (covers or _ends_early(session, result)))
 
 
-def _keeps_review(session: Session, result: Result, tracks: TrackResult, names: list[str]) -> bool:
-    """Reviewed tracks give way to a run of the same detector only if its keyframes exchange animals."""
-    if share_detected(session.work) < 1 or not session.result.startswith(result.origin):
+def _repeats_reviewed(session: Session, result: Result) -> bool:
+    """Whether the same detector has tracked an edited video again, which keeps its review."""
+    if not result.repeats(session.result) or share_detected(session.work) < 1:
         return False
     points = session.detected_points()
-    if session.work.exchanges or any(point.wrong for point in points):  # which no run can repeat
-        return True
-    is_reordered = tracks.keyframes is not None and _is_reordered(session, tracks, names)
-    return not is_reordered and any(point.anchors or point.occluded for point in points)
+    return bool(session.work.exchanges) or any(one.anchors or one.occluded or one.wrong for one in points)
 
 
-def _is_reordered(session: Session, result: TrackResult, names: list[str]) -> bool:
-    own = {point.name: point.track["tracks"] for point in session.points.values()}
-    if not own.keys() >= set(names):
-        return False
-    former = np.stack([own[name] for name in names], 1)
-    return exchanges_animals(result, former[list(frame_numbers(result))])
+def _lost_points(session: Session) -> list[Point]:
+    return [point for point in session.detected_points() if point.column is not None and not point.has_track]
+
+
+def _can_replay(session: Session, result: Result, tracks: TrackResult) -> bool:
+    """Whether lost tracks were made from these. Other keyframes may name several animals otherwise."""
+    earlier = (session.stored or {}).get("result", "")
+    is_same = earlier == result.identity or (result.repeats(earlier) and len(columns_by_animal(tracks)) < 2)
+    columns = [point.column for point in session.points.values() if point.column is not None]
+    return is_same and bool(_lost_points(session)) and max(columns) < tracks.visible.shape[1]
+
+
+def _replay(session: Session, result: TrackResult) -> None:
+    """Make lost tracks again from the exchanges, the labels and the answers."""
+    assert session.stored is not None
+    entries = _entries(session, result)
+    tracks = {key: entries[:, one.column] for key, one in session.points.items() if one.column is not None}
+    for t, partners in session.work.exchanges:
+        pairs = [pair for pair in partners.items() if tracks.keys() >= set(pair)]
+        tracks |= {key: np.concatenate([tracks[key][:t], tracks[other][t:]]) for key, other in pairs}
+    described = {entry["id"]: entry for entry in session.stored["points"]}
+    session.amend(
+        replace(point, track=_answered(point, tracks[point.key], described[point.key]))
+        for point in _lost_points(session)
+    )
+
+
+def _answered(point: Point, detected: np.ndarray, entry: About) -> np.ndarray:
+    """Put a point's labels and its settled intervals into a copy of the detector's track."""
+    labels = point.with_wrong([]).labels
+    track = _through(labels, detected)
+    is_right = detected["visible"].copy()
+    for t, x, y in labels:
+        track["stale"][t] = dist(detected["tracks"][t], (x, y)) > MOVED_PX or not detected["visible"][t]
+        if track["stale"][t]:  # spreading has moved these positions, and does so again
+            is_right[max(0, t - REACH) : t + REACH + 1] = False
+    for key, confidence in SETTLED.items():
+        is_settled = np.zeros(len(track), bool)
+        for first, last in entry.get(key, ()):
+            is_settled[first : last + 1] = is_right[first : last + 1] | (confidence != APPROVED)
+        track["confidence"][is_settled] = confidence
+        track["visible"][is_settled] = confidence == APPROVED
+    return track
+
+
+def _entries(session: Session, result: TrackResult) -> np.ndarray:
+    """Place a result among all frames of the video, as (T, N) entries of ``TRACK``."""
+    entries = np.zeros((session.clip.num_frames, result.visible.shape[1]), TRACK)
+    entries[list(frame_numbers(result))] = entries_of(result)
+    return entries
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -98,13 +183,20 @@ def _ends_early(session: Session, result: Result) -> bool:
     return False
 
 
-def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
-    names, roles = _names_and_roles(result, scheme, renamed)
+def _take(
+    session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role], *, is_reviewed: bool
+) -> None:
+    """Begin with new tracks, which get the labels and the marks."""
+    if result.queries is not None or not (result.names and result.individuals and result.parts):
+        raise UserError("its result file is not a detector's")
+    roles = list(zip(result.individuals, result.parts, strict=True))
+    names, roles = present_names(result.names, roles, scheme, renamed)
     session.check_room(names)
+    order = np.arange(len(names))
     if not scheme.look_alike or share_detected(session.work) == 1:  # else the labels are in any order
-        result = named_by_labels(result, names, session.points)
-    entries = np.zeros((session.clip.num_frames, len(names)), TRACK)
-    entries[list(frame_numbers(result))] = entries_of(result)
+        order = order_by_labels(result, names, session.points)
+        result = in_order(result, order)
+    entries = _entries(session, result)
 
     keys_by_name = {normalize("NFC", point.name): key for key, point in session.points.items()}
     keys = [keys_by_name.get(normalize("NFC", name)) for name in names]
@@ -122,17 +214,17 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
     # All videos export their points in the detector's order, whichever were labelled first.
     session.edit(points={key: session.points[key] for key in added} | session.points)
     session.amend(session.points[key].with_wrong(point.wrong) for key, point in points.items() if point.wrong)
-    session.forget_history()  # undoing an answer must not bring back the earlier tracks
+    if not is_reviewed:
+        session.amend(
+            replace(session.points[key], column=int(n)) for key, n in zip(added, order, strict=True)
+        )
 
 
-def _names_and_roles(
-    result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]
+def present_names(
+    names: Sequence[str], roles: Sequence[Role], scheme: Scheme, renamed: Mapping[Role, Role]
 ) -> tuple[list[str], list[Role]]:
-    """Name a result's points as they are called at present."""
-    if result.queries is not None or not (result.names and result.individuals and result.parts):
-        raise UserError("its result file is not a detector's")
-    roles = list(zip(result.individuals, result.parts, strict=True))
-    names = point_names(result.names)
+    """Name the points of a result or a detector as they are called at present."""
+    names, roles = point_names(names), list(roles)
     present = scheme.points
     for n, role in enumerate(roles):
         if renamed.get(role) in present:

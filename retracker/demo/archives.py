@@ -8,8 +8,8 @@ from pathlib import Path
 from secrets import token_hex
 
 from retracker.demo.files import FORMATS, file_stem
-from retracker.demo.listing import State, state_of
 from retracker.demo.points import UserError
+from retracker.demo.results import State
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.workspace import Workspace
@@ -70,5 +70,5 @@ def _remark_on(workspace: Workspace, session: Session) -> str:
         return UNREADABLE if session.fault else UNTRACKED
     if 0 < share_detected(work) < 1 or not any(point.track["known"][work.span[-1]] for point in tracked):
         return INCOMPLETE
-    state = state_of(session, workspace.summary(session), workspace.results)
-    return OUTDATED if state is State.OUTDATED else ""
+    state = workspace.state_of(session)
+    return OUTDATED if state in (State.OUTDATED, State.FAILED) and work.detection is None else ""

@@ -10,15 +10,18 @@ import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
-from datetime import datetime
+from datetime import datetime, timedelta
+from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 from threading import Event, Lock, Thread
 
 from retracker import host
+from retracker.commands.result_folder import stamp_of
 from retracker.demo.files import display_name
+from retracker.demo.points import naming
 from retracker.demo.project import FORMAT
-from retracker.demo.results import stamp_of
+from retracker.demo.session import Session
 from retracker.demo.workspace import Workspace
 from retracker.media.files import SavedBeside, lock_file, replacing
 from retracker.media.labels.formats.project import ABOUT, VERSION
@@ -80,6 +83,13 @@ class Autosave:
             self._error = f"{failure[0].name} cannot be written: use Save project" if failure else ""
         self._workspace.sessions.trim()
 
+    def keep_closed(self, session: Session) -> None:
+        """Copy the file before it loses a video that is being closed. Raises UserError if that fails."""
+        self.save()
+        if session.stored and session.stored["points"]:
+            with self._lock, naming(self._path, self._path.name):
+                log.warning("the work on %s is kept in %s", session.video.name, _copy(self._path))
+
     def _run(self) -> None:
         while not self._closed.wait(RETRY_S if self._error else SAVE_EVERY_S):
             self.save()
@@ -105,6 +115,7 @@ class Autosave:
             except (OSError, ValueError) as error:
                 failure = workspace.results.folder, error
 
+        replaced = set(workspace.store.replaced)  # before the descriptions, which may be replaced meanwhile
         videos = [one.stored for one in workspace.sessions if one.stored]
         try:
             self._write_project(videos)
@@ -112,7 +123,7 @@ class Autosave:
             return self._path, error
         if failure is None:
             self._saved = videos, scheme, number
-            workspace.store.remove_replaced()
+            workspace.store.remove(replaced)
         return failure
 
     def _write_project(self, videos: list[dict]) -> None:
@@ -167,7 +178,9 @@ def copies_of(project: Path) -> list[Path]:
 
 def _copy(project: Path) -> Path:
     written = datetime.fromtimestamp(project.stat().st_mtime)
-    copy = project.with_stem(f"{project.stem}-{written:%Y%m%d-%H%M%S}")
+    times = (written + timedelta(seconds=seconds) for seconds in count())
+    names = (project.with_stem(f"{project.stem}-{time:%Y%m%d-%H%M%S}") for time in times)
+    copy = next(name for name in names if not name.exists() or name.read_bytes() == project.read_bytes())
     with replacing(copy, durable=True) as partial:
         shutil.copyfile(project, partial)
     return copy

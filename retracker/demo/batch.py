@@ -20,14 +20,13 @@ from retracker.commands import shell, track
 from retracker.commands.forecast import Forecast
 from retracker.commands.inputs import Video
 from retracker.commands.output_names import folded, output_names
+from retracker.demo.listing import KeyframeRows
 
 REPORT_EVERY_S = 0.3
 NICENESS = 5  # labelling and reviewing come first
 FAILED = "tracking failed; the app's terminal says why"
 
 log = logging.getLogger(__name__)
-
-KeyframeRows = tuple[tuple[float, ...], ...]  # (point, t, x, y)
 
 
 class Report(NamedTuple):

@@ -21,10 +21,13 @@ from retracker.media.files import BROKEN_ARCHIVE
 from retracker.media.labels.formats.project import (
     roles_of,
 )
+from retracker.results.review import APPROVED, DISMISSED
 
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 # What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
+
+SETTLED = {"approved": APPROVED, "dismissed": DISMISSED}  # a point's intervals that have this confidence
 
 About = dict[str, Any]
 
@@ -34,6 +37,7 @@ def describe(session: Session) -> About:
     clip, work = session.load()
     points = work.points.values()
     video = {"name": clip.name, "bytes": clip.num_bytes, "sha256": session.digest}
+    video["pixel_aspect"] = float(clip.pixel_aspect)
     return {
         "film": video | {"width": clip.size[1], "height": clip.size[0], "num_frames": clip.num_frames},
         "frames": [work.span[0], work.span[-1]],
@@ -56,6 +60,19 @@ def describe(session: Session) -> About:
         "exchanges": [(t, list(partners.items())) for t, partners in work.exchanges],
         "suggested": sorted(session.suggested),
     }
+
+
+def answers_of(point: Point) -> About:
+    """Describe what else a study needs to make a point's track again from the detector's result."""
+    if point.column is None:
+        return {}
+    answers: About = {"column": point.column}
+    for key, confidence in SETTLED.items():
+        is_settled = point.track["confidence"] == np.float32(confidence)
+        if is_settled.any():
+            bounds = np.flatnonzero(np.diff(is_settled, prepend=False, append=False))
+            answers[key] = (bounds.reshape(-1, 2) - (0, 1)).tolist()
+    return answers
 
 
 def work_of(about: About, clip: SessionClip, tracks: Mapping[int, np.ndarray]) -> Work:
@@ -95,6 +112,7 @@ def _points(entries: list[About], clip: SessionClip, tracks: Mapping[int, np.nda
             individual=individual,
             part=checked_name(part),
             occluded=_occluded(entry, clip),
+            column=index(entry["column"]) if "column" in entry else None,
         )
         points[key] = points[key].with_wrong(entry.get("wrong", ()))
     return points

@@ -140,15 +140,29 @@ def sorted_labels(
 
 
 def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, Point]) -> Tracks:
-    """Call a detector's animals as a labelled video does. Without keyframes, it has named them by place.
+    """Call a detector's animals as a labelled video does. Without keyframes, it has named them by place."""
+    return in_order(result, order_by_labels(result, names, points))
+
+
+def in_order(result: Tracks, order: Int[np.ndarray, " N"]) -> Tracks:
+    """Give each of a result's points the track of another column."""
+    fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
+    return replace(result, **{name: own[:, order] for name, own in fields.items() if own is not None})
+
+
+def order_by_labels(
+    result: VideoTracks, names: Sequence[str], points: Mapping[int, Point]
+) -> Int[np.ndarray, " N"]:
+    """Find the column that fits the labels of each name.
 
     The tracks around the labels count, too, since corrections lie just where a detector has erred.
     """
+    order = np.arange(len(names))
     columns = columns_by_animal(result)
     is_named = result.queries is not None or result.keyframes is not None
     labelled = [anchor.t for point in points.values() for anchor in point.labels]
     if is_named or len(columns) < 2 or not labelled:
-        return result
+        return order
     by_name = {normalize("NFC", point.name): point for point in points.values()}
     frames = list(frame_numbers(result))
     is_near = np.isin(frames, np.unique(labelled)[:, None] + np.arange(-NEAR, NEAR + 1))
@@ -158,10 +172,8 @@ def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, P
             own = point.track[frames]
             offsets = result.tracks.numpy()[:, columns[:, part]] - own["tracks"][:, None]  # T A 2
             distances[animal] += np.nansum(np.linalg.norm(offsets[own["known"] & is_near], axis=-1), axis=0)
-    order = np.arange(len(names))
     order[columns] = columns[linear_sum_assignment(distances)[1]]
-    fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
-    return replace(result, **{name: own[:, order] for name, own in fields.items() if own is not None})
+    return order
 
 
 def sorted_marks(

@@ -32,7 +32,7 @@ from retracker.media.track_formats import (
 from retracker.media.video_writer import FOR_WATCHING, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.measuring import Measurement, measure
-from retracker.results.review import write_stretches
+from retracker.results.review import DISMISSED, write_stretches
 from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
@@ -168,7 +168,7 @@ def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
     """The motion of these points, the origin's and the angles', in the chosen frames; None without any."""
     with session.lock:
         clip, work = session.clip, session.work
-        wanted = set(keys).union(work.measuring.followed, *work.measuring.angles)
+        wanted = set(keys).union(work.measuring.followed, *work.measuring.angles, *work.measuring.distances)
         if not (present := [key for key in work.points if key in wanted]):
             return None
         result, _ = result_of(session, present)
@@ -179,22 +179,31 @@ def measure_work(result: TrackResult, clip: SessionClip, work: Work) -> Measurem
     """Measure some of a session's tracks as the user has chosen."""
     chosen = work.measuring
     scale = clip.scale(work.ruler)
-    return measure(result, scale, axes=chosen.axes, smoothing=chosen.smoothing, angles=chosen.angles)
+    return measure(
+        result,
+        scale,
+        axes=chosen.axes,
+        smoothing=chosen.smoothing,
+        angles=chosen.angles,
+        distances=chosen.distances,
+    )
 
 
-def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
-    """Some points in the chosen frames, and where their positions are known.
+def result_of(
+    session: Session, keys: Iterable[int], span: range | None = None
+) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
+    """Some points in these frames, by default the chosen ones, and where their positions are known.
 
     Unknown positions repeat the last known one (else the first), hidden and with confidence 0. Those that
     are marked as wrong count as unknown.
     """
-    points, clip, span = [session.points[key] for key in keys], session.clip, session.work.span
+    points, clip, span = [session.points[key] for key in keys], session.clip, span or session.work.span
     tracks = np.stack([point.track for point in points], axis=1)  # T N
     for n, point in enumerate(points):
         for first, final in point.wrong:
             tracks["known"][first : final + 1, n] = False
-        tracks["visible"][list(point.occluded), n] = False
-        tracks["confidence"][list(point.occluded), n] = 0
+        if point.occluded:
+            _hide(tracks[:, n], list(point.occluded))
     last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
     known = tracks["known"][span]
@@ -214,7 +223,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         size=clip.size,
         fps=fps,
         playback_fps=None if fps == clip.fps else clip.fps,
-        times=_capture_times(session),
+        times=_capture_times(session, span),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor(queries, dtype=torch.float64) if queries else None,
         keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(queries) else None,
@@ -228,22 +237,23 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
 
 
 def tracked_result(session: Session) -> TrackResult:
-    """All points, in those of the chosen frames in which any is known: a file may hold every third.
-
-    This is what is reviewed. Where the user says that a point is hidden, that settles the whole gap.
-    """
+    """All points, in those of the chosen frames in which any is known: a file may hold every third."""
     with session.lock:
         (result, known), span = result_of(session, session.points), session.work.span
-        occluded = [[t - span.start for t in one.occluded if t in span] for one in session.points.values()]
-    for n, answered in enumerate(occluded):
-        if answered:
-            gap = result.visible[:, n].cumsum(0)
-            result.confidence[~result.visible[:, n] & torch.isin(gap, gap[answered]), n] = 0
     rows = known.any(1).nonzero()[:, 0]
     if len(rows) == len(known):
         return result
     parts = {name: getattr(result, name)[rows] for name in TRACK_FIELDS}
     return replace(result, **parts, frames=span.start + rows, times=None)
+
+
+def _hide(track: np.ndarray, frames: list[int]) -> None:
+    """Hide a track in the frames in which the user says so. That settles the gaps that it has around them."""
+    was_hidden = ~track["visible"]
+    track["visible"][frames] = False
+    track["confidence"][frames] = 0
+    gap = track["visible"].cumsum()
+    track["confidence"][was_hidden & np.isin(gap, gap[frames])] = DISMISSED
 
 
 def _decode_times(session: Session) -> None:
@@ -253,9 +263,9 @@ def _decode_times(session: Session) -> None:
             deque(session.decode(session.work.span), maxlen=0)
 
 
-def _capture_times(session: Session) -> Float[Tensor, " T"] | None:
-    """When the chosen frames were taken: at the rate that the user stated, or else by their timestamps."""
-    clip, span, stated_fps = session.clip, session.work.span, session.work.measuring.fps
+def _capture_times(session: Session, span: range) -> Float[Tensor, " T"] | None:
+    """When some frames were taken: at the rate that the user stated, or else by their timestamps."""
+    clip, stated_fps = session.clip, session.work.measuring.fps
     if stated_fps is not None:
         return torch.tensor(span, dtype=torch.float64) / stated_fps
     times = dict(enumerate(clip.times or ())) | session.times

@@ -12,19 +12,13 @@ from retracker.demo.descriptions import UNREADABLE
 from retracker.demo.importing import contents_of, import_labels
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR, Project
+from retracker.demo.saved_study import name_in, results_folder
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
 from retracker.demo.store import rename_points
 from retracker.demo.workspace import Workspace
-from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import spare_of
-from retracker.media.labels.formats import deeplabcut
-from retracker.media.labels.formats.project import PROJECT, project_file
-
-
-def results_folder(project: Path) -> Path:
-    """Where the tracks and the detector of a project file are kept."""
-    return project.absolute().with_name("tracks" if project.name == PROJECT else f"{project.stem}_tracks")
+from retracker.media.labels.formats.project import project_file
 
 
 def source_of(project: Path) -> Path | None:
@@ -58,13 +52,10 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         advice = "label a folder with some of them, and give the detector to retracker track"
         raise ValueError(f"{source}: has more than the {MAX_SESSIONS} videos that the app opens; {advice}")
     saved = project_file(source)
-    root = source / VIDEOS if (source / deeplabcut.CONFIG).is_file() else source
-    sessions = {
-        video: _list(workspace, video, root if video.is_relative_to(root) else video.parent)
-        for video in videos
-    }
+    sessions = {video: _list(workspace, video, name_in(source, video)) for video in videos}
 
     workspace.scheme = contents.scheme
+    workspace.learner.set_images(contents.images)
     is_whole = True
     if saved.exists():
         is_whole, on_saved = _open_saved(workspace, saved)
@@ -81,10 +72,12 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     return Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole), remarks
 
 
-def _list(workspace: Workspace, video: Path, folder: Path) -> Session:
-    """Add a video under its path in a folder, without reading it."""
-    name = os.fsencode(video.relative_to(folder).as_posix()).decode(errors="replace")  # JSON takes only UTF-8
-    path = folder.resolve() / video.relative_to(folder)  # a link keeps its name, for its result
+def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
+    """Add a video under the end of its path, without reading it."""
+    name = os.fsencode(relative.as_posix()).decode(errors="replace")  # JSON takes only UTF-8
+    path = (
+        video.parents[len(relative.parts) - 1].resolve() / relative
+    )  # a link keeps its name, for its result
     return workspace.sessions[workspace.add_video(ListedVideo(path, name, video.stat().st_size))]
 
 
@@ -130,7 +123,7 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
 
 def _open_study(workspace: Workspace, project: Project) -> list[str]:
     """Give the videos their descriptions, and return the names of those that are missing."""
-    workspace.renamed = {tuple(former): tuple(role) for former, role in project.study["renamed"]}
+    workspace.renamed = project.renamed
     names = {one.video.name for one in workspace.sessions}
     missing = []
     # Of identical videos, each first gets what was saved under its own name.
@@ -150,7 +143,7 @@ def _open_study(workspace: Workspace, project: Project) -> list[str]:
 def _list_by_path(workspace: Workspace, video: Project) -> Session | None:
     """Add a saved video that lies outside the folder, if it is still there."""
     path = Path(os.path.normpath(workspace.home / video.about["film"].get("path", "")))
-    return _list(workspace, path, path.parent) if video.is_of(path) else None
+    return _list(workspace, path, Path(path.name)) if video.is_of(path) else None
 
 
 def _take_from_copy(workspace: Workspace, video: Project) -> None:

@@ -1,44 +1,29 @@
-"""What the list of videos knows of each one without loading it: its labels, and the state of its tracks."""
+"""What the list of videos knows of each one without loading it."""
 
 from collections import Counter
-from enum import StrEnum
 from typing import NamedTuple
 from unicodedata import normalize
 
-from retracker.demo.batch import KeyframeRows
-from retracker.demo.files import tracked_result
 from retracker.demo.labelling import points_of
 from retracker.demo.points import Kind, point_names
-from retracker.demo.questions import share_unanswered
-from retracker.demo.results import Result, Results
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected, without_tracks
 
-
-class State(StrEnum):
-    """How far a detector has come with a video."""
-
-    UNTRACKED = "untracked"
-    PARTLY = "partly"
-    DONE = "done"
-    CORRECTED = "corrected"  # its result on disk lacks later labels
-    OUTDATED = "outdated"  # of another detector, other options, or an earlier file of the video
-    IN_APP = "in_app"  # it has whole tracks, but no result on disk
-    CHECKING = "checking"  # the video is being compared with its result
+KeyframeRows = tuple[tuple[float, ...], ...]  # (point, t, x, y)
 
 
 class Summary(NamedTuple):
     """What people have done to a video."""
 
     answers: Counter[int]  # for how many points each frame has a label
-    keyframes: KeyframeRows = ()  # the labels of the detector's points
+    keyframes: KeyframeRows = ()  # the labels through which the detector is to track it
     has_points: bool = False
     has_tracks: bool = False
     detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
     result: str = ""  # the identity of the result that these came from
     unfamiliar: str = ""  # how the video differs, if the detector was applied to it without the batch
-    has_marks: bool = False  # exchanges, or wrong or hidden frames, which no result of the batch holds
+    has_marks: bool = False  # exchanges, or wrong or hidden frames
     is_clicked: bool = False  # some points were tracked without a detector
 
 
@@ -62,6 +47,9 @@ def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]
     else:
         kinds = {Kind(entry["kind"]) for entry in session.stored["points"] if entry.get("tracks")}
         detected, result = session.stored.get("detected", 0.0), session.stored.get("result", "")
+    if scheme.look_alike and len(scheme.animals) > 1 and detected < 1:  # labels are in any order at first
+        first = min((t for _, t, _, _ in keyframes), default=0)
+        keyframes = tuple(row for row in keyframes if row[1] == first)
     return Summary(
         answers,
         keyframes,
@@ -74,52 +62,3 @@ def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]
         or any(point.wrong or point.occluded for point in work.points.values()),
         is_clicked=Kind.TRACKED in kinds,
     )
-
-
-def state_of(session: Session, summary: Summary, results: Results, deadline: float | None = None) -> State:
-    """Compare a video's result with the one that the batch would write."""
-    video = session.video.path
-    result = results.of(video)
-    try:
-        run = results.run_of(video, summary.keyframes, deadline) if result or results.journals else None
-    except TimeoutError:
-        return State.CHECKING
-
-    if result is not None and summary.result == result.identity and summary.detected < 1:
-        return State.PARTLY if summary.detected else State.UNTRACKED  # as when its points were removed
-    if result is None or not result.contents.is_finished:
-        if summary.detected == 1 or summary.is_clicked:
-            return State.IN_APP
-        return State.PARTLY if result or summary.detected or run in results.journals else State.UNTRACKED
-    if run in (None, result.contents.run):
-        return State.DONE
-    if results.run_of(video, (), None) != result.origin:
-        return State.OUTDATED
-    return State.CORRECTED if summary.has_points else State.DONE  # else the command had the corrections
-
-
-def share_doubtful(session: Session, result: Result | None) -> float | None:
-    """Find the share of doubtful positions in a video's reviewed tracks, or else in its result."""
-    _measure_doubt(session)
-    about = session.stored or {}
-    if result is None:
-        return about.get("doubtful")
-    outlasts_result = about.get("detected") == 1 and about.get("result", "").startswith(result.origin)
-    if "doubtful" in about and (session.is_loaded or outlasts_result):
-        return about["doubtful"]
-    return result.contents.doubtful
-
-
-def _measure_doubt(session: Session) -> None:
-    """Add the share to a loaded session's description. Saving leaves it out, as answers would wait."""
-    about = session.stored
-    if about is None or "doubtful" in about or not about.get("detected"):
-        return
-    with session.lock:
-        if not (session.is_loaded and session.is_stored and session.is_detected):
-            return
-        tracks, points = tracked_result(session), session.points
-    share = share_unanswered(tracks, points)
-    with session.lock:
-        if session.stored is about:
-            session.stored = about | {"doubtful": share}

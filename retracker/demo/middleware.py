@@ -1,6 +1,6 @@
 """What happens around every request: the check of its origin, and saving what it has changed."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from urllib.parse import urlsplit
@@ -36,11 +36,11 @@ class OriginCheck:
                 headers.setdefault("cache-control", "no-store")
             await send(message)
 
-        reason = self._objection(scope["method"], Headers(scope=scope)) if scope["type"] == "http" else None
+        reason = self._objection(scope, Headers(scope=scope)) if scope["type"] == "http" else None
         app = self._app if reason is None else JSONResponse({"error": reason}, HTTPStatus.FORBIDDEN)
         await app(scope, receive, send_with_headers)
 
-    def _objection(self, method: str, headers: Headers) -> str | None:
+    def _objection(self, scope: Scope, headers: Headers) -> str | None:
         host, name = headers.get("host", ""), None
         with suppress(ValueError):  # no host at all, such as "[half"
             name = urlsplit(f"//{host}").hostname
@@ -49,7 +49,9 @@ class OriginCheck:
         # Browsers write this one, and no page can. It holds behind a proxy, too, which may send its own Host.
         site, origin = headers.get("sec-fetch-site"), headers.get("origin")
         own = origin is None or origin.partition("://")[2] == host
-        if method in ("GET", "HEAD") or site == "same-origin" or (site in (None, "none") and own):
+        # Other sites may link to the page. Reading from the API can start an export of minutes.
+        is_link = scope["method"] in ("GET", "HEAD") and (site is None or "/api/" not in scope["path"])
+        if is_link or site == "same-origin" or (site in (None, "none") and own):
             return None
         return "another site's page may change nothing here"
 
@@ -57,14 +59,15 @@ class OriginCheck:
 class SaveFirst:
     """Saves before a change is answered, so that all that the browser shows as done is on disk."""
 
-    def __init__(self, app: ASGIApp, save: Callable[[], None]) -> None:
+    def __init__(self, app: ASGIApp, steps: Sequence[Callable[[], None]]) -> None:
         self._app = app
-        self._save = save
+        self._steps = steps
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def save_and_send(message: Message) -> None:
             if message["type"] == "http.response.start" and scope["method"] not in ("GET", "HEAD"):
-                await run_in_threadpool(self._save)
+                for step in self._steps:
+                    await run_in_threadpool(step)
             await send(message)
 
         await self._app(scope, receive, save_and_send)

@@ -99,6 +99,7 @@ class Point:
     part: str = ""  # what it is of its individual; if it is left out, its name
     # By frame, the detected (x, y) that a label has replaced. It guides spreading, and is not stored.
     replaced: Mapping[int, tuple[float, ...]] = field(default_factory=dict, repr=False)
+    column: int | None = None  # of the detector's result from which its track was taken, before any exchange
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "part", self.part or self.name)

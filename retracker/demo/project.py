@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import asdict, replace
 from functools import lru_cache
-from hashlib import file_digest, sha256
+from hashlib import file_digest
 from http import HTTPStatus
 from io import BytesIO
 from itertools import chain
@@ -33,9 +33,8 @@ from retracker.demo.points import (
 )
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, SessionClip, Work
-from retracker.demo.sessions import MAX_SESSIONS
 from retracker.detection.detector import Detector
-from retracker.media.files import archive_read
+from retracker.media.files import archive_read, sample_of
 from retracker.media.labels.formats.project import (
     ABOUT,
     SUFFIX,
@@ -53,7 +52,6 @@ TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
 MAX_DETECTOR_BYTES = 2**31
-NUM_SAMPLES, SAMPLE_BYTES = 16, 2**14
 HEADER_BYTES = 512  # at most, of a member of the archive
 COMPRESSIONS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)  # other decoders raise errors of their own
 
@@ -129,6 +127,8 @@ def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: Session
 
 def least_version(work: Work) -> int:
     """The oldest version that holds all of the work, so that older releases open what they can."""
+    if work.measuring.zones or work.measuring.distances:
+        return 6
     points = work.points.values()
     if any(point.individual not in (None, "", NO_ANIMAL) for point in points):  # older ones guess its parts
         return 5
@@ -155,23 +155,6 @@ def _digest(path: Path, _version: tuple) -> str:
         return file_digest(file, "sha256").hexdigest()
 
 
-def sample_of(path: Path) -> str:
-    """Hash pieces from all over a video. That tells recordings apart, without the seconds of a full hash."""
-    state = path.stat()
-    return _sample(path, (state.st_ino, state.st_size, state.st_mtime_ns))
-
-
-@lru_cache(maxsize=MAX_SESSIONS)  # videos of equal size are compared with each other's descriptions
-def _sample(path: Path, _version: tuple) -> str:
-    pieces = sha256()
-    step = max(SAMPLE_BYTES, path.stat().st_size // NUM_SAMPLES)
-    with path.open("rb") as file:
-        for n in range(NUM_SAMPLES):
-            file.seek(n * step)
-            pieces.update(file.read(SAMPLE_BYTES))
-    return pieces.hexdigest()
-
-
 class Project:
     """Reads a project file; raises UserError if it is invalid. It stands for the first of its ``videos``."""
 
@@ -189,6 +172,7 @@ class Project:
             self.scheme = Scheme().updated(self.about.get("scheme", {}))
             self.detector_name = checked_name(self.about.get("detector", "")[-MAX_NAME:])
             self.study = dict(self.about.get("study", {}))  # if its tracks and its detector lie beside it
+            self.renamed = {tuple(former): tuple(role) for former, role in self.study.get("renamed", ())}
             self.settings = dict(self.about["settings"])
             json.dumps(self.settings, ensure_ascii=False, allow_nan=False).encode()  # as the page gets them
 

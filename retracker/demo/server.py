@@ -28,7 +28,6 @@ from torch import nn
 from retracker import host
 from retracker.demo.archives import write_archive
 from retracker.demo.autosave import Autosave, claimed
-from retracker.demo.cameras import same_camera, share_scale, shared_settings
 from retracker.demo.clips import SessionClip, jpeg_of, open_clip
 from retracker.demo.curves import curves_json, fit_json
 from retracker.demo.deeplabcut_project import write_deeplabcut_project
@@ -45,7 +44,6 @@ from retracker.demo.files import (
 from retracker.demo.folders import (
     new_home,
     open_folder,
-    results_folder,
     source_of,
 )
 from retracker.demo.importing import scheme_of
@@ -71,18 +69,20 @@ from retracker.demo.review import (
     read_upload,
     review_json,
 )
+from retracker.demo.saved_study import results_folder
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.study import Study
+from retracker.demo.summary import SummaryRoutes
 from retracker.demo.worker import Worker
-from retracker.demo.workspace import UPLOADS, Workspace
+from retracker.demo.workspace import Workspace
 from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
 from retracker.media.labels.formats.deeplabcut import read_configuration
-from retracker.media.labels.formats.project import PROJECT, SUFFIX, project_file
+from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS, project_file
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
@@ -125,7 +125,10 @@ class Demo:
         async def lifespan(_: Starlette) -> AsyncIterator[None]:
             if self._autosave:
                 self._autosave.start()
+                self._workspace.publisher.start()
                 shutdown.callback(self._autosave.close)
+                shutdown.callback(self._workspace.publisher.close)
+                shutdown.callback(self._autosave.save)
             for part in (self._study, self._worker, self._learner):  # their last work is saved, too
                 shutdown.callback(part.close)
             with shutdown:
@@ -139,7 +142,9 @@ class Demo:
         errors: dict = dict.fromkeys((UserError, HTTPException, Exception), error_response)
         self.app = Starlette(routes=self._routes(), exception_handlers=errors, lifespan=lifespan)
         if self._autosave:
-            self.app.add_middleware(SaveFirst, save=self._autosave.save)
+            self.app.add_middleware(
+                SaveFirst, steps=[self._autosave.save, self._workspace.publisher.write_small]
+            )
         self.app.add_middleware(OriginCheck, hosts=self.hosts)
 
     def _open_workspace(self, stack: ExitStack) -> None:
@@ -189,7 +194,6 @@ class Demo:
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
-            ("POST", "/camera"): self.share_scale,
             ("POST", "/project"): self.save_project,
             ("PUT", "/project"): self.load_project,
         } | {route: partial(self.edit, edit) for route, edit in EDITS.items()}
@@ -215,7 +219,7 @@ class Demo:
         ]
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
-        return routes
+        return [*routes, *SummaryRoutes(self._workspace).routes]
 
     def serve(self, listening: socket) -> None:
         """Serve on a listening socket until Ctrl-C, or until the terminal is closed."""
@@ -317,8 +321,8 @@ class Demo:
 
     async def set_scheme(self, request: Request) -> Response:
         changes = await json_body(request)
-        self._workspace.set_scheme(self._workspace.scheme.updated(changes))
-        return self.overview(request)
+        await run_in_threadpool(self._workspace.set_scheme, self._workspace.scheme.updated(changes))
+        return await run_in_threadpool(self.overview, request)
 
     async def upload_scheme(self, request: Request) -> Response:
         """Take the names and the skeleton of DeepLabCut's config.yaml."""
@@ -344,16 +348,6 @@ class Demo:
         background = request.query_params.get("background") == "1"
         return self.overview(request, num_started=self._study.track(sessions, background=background))
 
-    async def share_scale(self, request: Request) -> Response:
-        """Name the videos of this one's camera, and with ``apply`` give them its scale and axes."""
-        session, body = self._session(request), await json_body(request)
-        settings = await run_in_threadpool(shared_settings, session)
-        others = await run_in_threadpool(same_camera, self._workspace, session, str(body.get("named", "")))
-        if body.get("apply") is True:
-            await run_in_threadpool(share_scale, self._workspace, session, others)
-        names = listed(one.video.name for one in others)
-        return JSONResponse({"count": len(others), "names": names, "settings": settings})
-
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"
         remarks = write_deeplabcut_project(self._workspace.labelled(), self._workspace.scheme, path)
@@ -374,6 +368,8 @@ class Demo:
         # The video it was started with and those that were edited stay, for pages that come back.
         is_unused = key != self._first and key in self._sessions and not self._sessions[key].edited
         if is_unused or request.query_params.get("discard") == "1":
+            if self._autosave and key in self._sessions:
+                self._autosave.keep_closed(self._sessions[key])
             self._workspace.close_video(key)
         return JSONResponse({})
 
@@ -390,7 +386,9 @@ class Demo:
     async def edit(self, edit: Edit, request: Request) -> Response:
         has_body = request.method != "DELETE" and not request.url.path.endswith(("/undo", "/redo"))
         session, body = self._session(request), await json_body(request) if has_body else {}
-        return apply(request, session, lambda: edit(session, body | request.path_params))
+        return await run_in_threadpool(
+            apply, request, session, lambda: edit(session, body | request.path_params)
+        )
 
     async def load_points(self, request: Request) -> Response:
         """Add the points of a table (t, x, y and perhaps name), or of saved tracks.
@@ -445,7 +443,13 @@ class Demo:
         sessions, scheme = iter([session]), Scheme()
         if body.get("all") is True:
             sessions, scheme = self._workspace.labelled(), self._workspace.scheme
-        await run_in_threadpool(self._learner.start, sessions, scheme, again=body.get("again") is True)
+        await run_in_threadpool(
+            self._learner.start,
+            sessions,
+            scheme,
+            again=body.get("again") is True,
+            renamed=self._workspace.renamed,
+        )
         return JSONResponse(self._learner.to_json())
 
     async def apply_detector(self, request: Request) -> Response:

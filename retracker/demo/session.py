@@ -83,6 +83,7 @@ class Session:
         self.stored: dict[str, Any] | None = None  # the description from which the work is loaded
         self.stored_version = self.version
         self.track_files: dict[int, str] = {}  # of the points whose tracks are stored
+        self.doubts: dict[int, tuple] = {}  # by the latest revision in which they were counted
         self._next_key = 1
 
     @property
@@ -122,7 +123,8 @@ class Session:
     @property
     def edited(self) -> bool:
         """Whether closing it would lose work."""
-        has_points = self._work.points if self._work else self.stored and self.stored["points"]
+        work = self._work  # it is empty for a moment while the video is loaded
+        has_points = (work and work.points) or (self.stored and self.stored["points"])
         return self.was_tracked or (self.is_used and bool(has_points)) or any(self.history.values())
 
     def load(self) -> tuple[SessionClip, Work]:

@@ -1,4 +1,4 @@
-"""Storing sessions, so that they can leave the memory: a description of each, and files of edited tracks."""
+"""Storing sessions, so that they can leave the memory: a description of each, and a cache of its tracks."""
 
 import os
 from contextlib import nullcontext, suppress
@@ -10,14 +10,16 @@ from secrets import token_hex
 import numpy as np
 
 from retracker import host
-from retracker.demo.clips import SessionClip
-from retracker.demo.descriptions import UNREADABLE, About, describe, work_of
+from retracker.commands.output_names import HIDDEN
+from retracker.demo.clips import Ruler, SessionClip
+from retracker.demo.descriptions import UNREADABLE, About, answers_of, describe, work_of
 from retracker.demo.labelling import follow_scheme
+from retracker.demo.measuring import Measuring
 from retracker.demo.points import TRACK, Kind, UserError, naming
-from retracker.demo.project import Project, is_in_place, sample_of
+from retracker.demo.project import Project, is_in_place
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, Work
-from retracker.media.files import open_npz, replacing
+from retracker.media.files import open_npz, replacing, sample_of
 from retracker.media.video import probe
 
 SHARED = ("format", "version", "settings", "others", "scheme", "detector", "study")  # by a project's videos
@@ -26,32 +28,49 @@ SHARED = ("format", "version", "settings", "others", "scheme", "detector", "stud
 class Store:
     """Each save writes the tracks that have changed into a new file, so a crash spoils no earlier save."""
 
-    def __init__(self, home: Path, folder: Path) -> None:
+    def __init__(self, home: Path, results: Path) -> None:
         self._home = home  # to which the paths of videos are relative
-        self._folder = folder
-        self._replaced: set[str] = set()  # files that only earlier descriptions name
+        self._folder = results / HIDDEN / "edited"
+        self.replaced: set[str] = set()  # files that only earlier descriptions name
 
     def save(self, session: Session) -> None:
         """Store a session's tracks and description. It gets the latter also if this raises OSError."""
         with session.lock:
             if session.is_stored:  # it was only being loaded
                 return
-            about = describe(session)
+            about = describe(session) | {"result": session.result, "detected": share_detected(session.work)}
             try:
                 self._write_tracks(session)
             finally:
-                for entry in about["points"]:
-                    entry["tracks"] = session.track_files.get(entry["id"])
+                for entry, point in zip(about["points"], session.points.values(), strict=True):
+                    entry.update(answers_of(point), tracks=session.track_files.get(point.key))
                 about["film"] |= self._identity(session)
-                self._replaced |= _files_of(session.stored) - _files_of(about)
-                session.stored = about
-            session.stored = about | {"result": session.result, "detected": share_detected(session.work)}
+                earlier, session.stored = session.stored, about
+                self.replaced.update(_files_of(earlier) - _files_of(about))
             session.stored_version = session.version
 
-    def remove_replaced(self) -> None:
-        """Delete the files of earlier descriptions, once the new ones are on disk."""
-        while self._replaced:
-            host.remove(self._file(self._replaced.pop()))
+    def remove(self, replaced: set[str]) -> None:
+        """Delete files of earlier descriptions, once the new ones are on disk."""
+        self.replaced.difference_update(replaced)
+        for name in replaced:
+            host.remove(self._file(name))
+
+    def setup_of(self, session: Session) -> tuple[Ruler | None, Measuring]:
+        """Tell how a video is measured, without loading it."""
+        with session.lock:
+            if not session.is_used:
+                return None, Measuring()
+            work = without_tracks(session).work
+        return work.ruler, work.measuring
+
+    def set_setup(self, session: Session, ruler: Ruler | None, measuring: Measuring) -> None:
+        """Change how a video is measured, without loading it."""
+        with session.lock:
+            if session.is_loaded:
+                session.edit(ruler=ruler, measuring=measuring)
+            else:
+                setup = {"ruler": ruler and ruler._asdict(), "measuring": measuring.to_json()}
+                session.stored = (session.stored or self.blank(session)) | setup
 
     def take(self, session: Session, video: Project) -> None:
         """Give an unused session what a study's project says of its video, without loading it."""
@@ -81,7 +100,7 @@ class Store:
             session.restore(_checked_work(about, clip, tracks), session.settings)
         entries = about["points"]
         session.track_files = {entries[n]["id"]: entries[n]["tracks"] for n in tracks}
-        is_whole = len(tracks) == sum(bool(entry.get("tracks")) for entry in entries)
+        is_whole = len(tracks) == sum(bool(entry.get("tracks")) or "column" in entry for entry in entries)
         session.result = about.get("result", "") if is_whole else ""
 
     def _write_tracks(self, session: Session) -> None:

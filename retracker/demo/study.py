@@ -8,11 +8,11 @@ from threading import Lock
 from time import monotonic
 from typing import Any
 
-from retracker.demo.batch import FAILED, BatchProcess, KeyframeRows
+from retracker.demo.batch import FAILED, BatchProcess
 from retracker.demo.job import Job
-from retracker.demo.listing import State, share_doubtful, state_of
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR
+from retracker.demo.results import State
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.workspace import Workspace
@@ -49,7 +49,9 @@ class Study:
             except OSError as error:
                 raise UserError(f"the folder of results cannot be written ({error.strerror})") from error
             self._results.scan()
-            keyframes = {one.video.path: self._keyframes(one) for one in sessions if self._is_due(one)}
+            keyframes = {
+                one.video.path: workspace.summary(one).keyframes for one in sessions if self._is_due(one)
+            }
             others = [one.video.path for one in workspace.sessions if one.video.path not in keyframes]
             args = self._results.arguments(detector_file)
             self._batch = BatchProcess(args, keyframes, others) if keyframes else None
@@ -109,21 +111,13 @@ class Study:
     def _is_due(self, session: Session) -> bool:
         """Whether a video needs the batch, once it has taken all that its result offers."""
         summary, result = self._workspace.summary(session), self._results.of(session.video.path)
-        is_finished = result is not None and result.contents.is_finished
+        is_finished = result is not None and result.contents.run and result.contents.is_finished
         if is_finished and summary.detected < 1 and (summary.has_points or summary.result):
             with suppress(UserError), session.lock:  # the batch names a video that cannot be read
                 if share_detected(session.work) < 1:
                     session.result = ""
                     self._workspace.refresh([session])
-        return state_of(session, self._workspace.summary(session), self._results) is not State.DONE
-
-    def _keyframes(self, session: Session) -> KeyframeRows:
-        """Labels of animals that look alike are in any order at first, so only their first frame counts."""
-        summary, scheme = self._workspace.summary(session), self._workspace.scheme
-        if not (scheme.look_alike and len(scheme.animals) > 1 and summary.detected < 1):
-            return summary.keyframes
-        first = min((t for _, t, _, _ in summary.keyframes), default=0)
-        return tuple(row for row in summary.keyframes if row[1] == first)
+        return self._workspace.state_of(session) is not State.DONE
 
     def _line(self, session: Session, in_batch: tuple[str, float] | None, deadline: float) -> dict[str, Any]:
         summary, result = self._workspace.summary(session), self._results.of(session.video.path)
@@ -134,6 +128,10 @@ class Study:
         if in_batch is not None and not session.job.active:
             condition, share = in_batch
             error = FAILED if condition == "failed" else None
+        state = self._workspace.state_of(session, deadline)
+        if state is State.FAILED and condition not in ("waiting", "running"):
+            condition, error = "failed", self._workspace.failure_of(session)
+        error = error or self._workspace.publisher.failure_of(session)
         unfamiliar = summary.unfamiliar or (result and result.contents.unfamiliar)
         return {
             "name": session.video.name,
@@ -141,9 +139,9 @@ class Study:
             "num_labelled": len(answers),
             "has_points": summary.has_points,
             "has_marks": summary.has_marks,
-            "is_detected": result is not None or summary.detected > 0,
-            "state": state_of(session, summary, self._results, deadline),
-            "doubtful": share_doubtful(session, result),
+            "is_detected": bool(result and result.contents.run) or summary.detected > 0,
+            "state": state,
+            **self._workspace.doubts_of(session)._asdict(),
             "condition": "failed" if session.fault and condition == "done" else condition,
             "share": share,
             "warning": session.fault or error or (f"{unfamiliar} {ADVICE}" if unfamiliar else ""),

@@ -13,16 +13,19 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from retracker import host
-from retracker.commands.output_names import HIDDEN, numbered
+from retracker.commands.output_names import numbered
 from retracker.demo.adopting import adopt
 from retracker.demo.clips import ListedVideo, SessionClip, open_clip
 from retracker.demo.files import MAX_STEM, file_stem, with_suffix
 from retracker.demo.learner import Learner
-from retracker.demo.listing import Summary, share_doubtful, summary_of
-from retracker.demo.points import UserError
+from retracker.demo.listing import Summary, summary_of
+from retracker.demo.points import UserError, naming
 from retracker.demo.project import DETECTOR, Project, write_project
-from retracker.demo.results import Results
+from retracker.demo.publishing import Publisher
+from retracker.demo.results import Results, State
 from retracker.demo.review import detected_result
+from retracker.demo.reviewed import Doubts, ResultWriter, doubts_of
+from retracker.demo.saved_study import StudyVideo
 from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import Sessions
@@ -31,13 +34,13 @@ from retracker.demo.suggestions import shares_of, varied_frames
 from retracker.detection.detector import Detector
 from retracker.detection.proposals import propose_among
 from retracker.media.files import replacing
-from retracker.media.labels.individuals import point_name
+from retracker.media.labels.formats.project import UPLOADS
+from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.records import Edges, listed
 from retracker.visualize.tracks import animal_colours
 
 MAX_SUGGESTED = 200  # frames at once
 MAX_PROPOSING = 10  # videos whose tracks are searched for them: the most doubtful ones
-UPLOADS = "uploads"
 
 
 class Workspace:
@@ -50,12 +53,13 @@ class Workspace:
         self.folder = folder
         self.home = home or folder
         self.results = results or Results(folder / "tracks", "tiny", device)
-        self.store = Store(self.home, self.results.folder / HIDDEN / "edited")
+        self.store = Store(self.home, self.results.folder)
         self.sessions = Sessions(folder, self._load)
         self.uploads: list[Path] = []  # that were moved home
         self.renamed: dict[Role, Role] = {}  # what has become of the points that earlier results name
         self.learner = Learner(device, folder / "learning")
         self.scheme = Scheme()
+        self.publisher = Publisher(self.sessions, self.results, self._writer)
         self._suggesting = Lock()
         self._saving_detector = Lock()
         self._saved_detector: tuple[int, tuple[Role, ...]] = 0, ()  # its number, and its file's points
@@ -161,6 +165,48 @@ class Workspace:
                 known = self._summaries[session] = version, summary_of(session, self.scheme, names)
         return known[1]
 
+    def state_of(self, session: Session, deadline: float | None = None) -> State:
+        return self.results.state_of(session.video.path, self.summary(session), deadline)
+
+    def failure_of(self, session: Session) -> str:
+        """Say why the batch could not track a video, without the paths of the server."""
+        video = session.video
+        cause = self.results.failure_of(video.path).replace(str(video.path), video.name)
+        for folder in (self.home, self.folder):
+            cause = cause.replace(str(folder), folder.name)
+        return cause and f"Tracking failed: {cause.encode(errors='replace').decode()}"
+
+    def doubts_of(self, session: Session) -> Doubts:
+        """Tell how much of a video is left to review. Until it is opened, any questions count as one."""
+        result = self.results.of(session.video.path)
+        if session.is_loaded and not session.job.active:
+            with suppress(UserError):
+                return doubts_of(session)
+        if result is None:
+            return Doubts()
+        if result.review is not None:
+            return Doubts(result.review.doubtful, result.review.questions)
+        may_touch = len({animal for animal, _ in result.roles} - {NO_ANIMAL}) > 1
+        return Doubts(result.contents.doubtful, int(may_touch or result.contents.doubtful != 0))
+
+    def study_videos(self) -> dict[str, StudyVideo]:
+        """List the videos by their keys, once their result files have all edits."""
+        sessions = self.sessions.by_key
+        with naming(self.results.folder, self.results.folder.name):
+            for session in filter(self.has_tracks, sessions.values()):
+                self.store.save(session)
+        self.publisher.write_all()
+        self.results.scan()
+        videos = {}
+        for key, one in sessions.items():
+            failure = self.publisher.failure_of(one)
+            video = StudyVideo.of(one.video.name, one.video.path, one.stored, self.results, failure)
+            videos[key] = video._replace(failure=video.failure and (failure or self.failure_of(one)))
+        return videos
+
+    def _writer(self) -> ResultWriter:
+        return ResultWriter(self.results.folder, self.scheme, self.renamed, self.store)
+
     def labelled(self) -> Iterator[Session]:
         """Yield the sessions that have or had labels, without loading their videos or tracks."""
         return (without_tracks(one) for one in self.sessions if one.is_used)
@@ -215,7 +261,7 @@ class Workspace:
 
         def doubt(session: Session) -> float:
             result = self.results.of(session.video.path)
-            return self.summary(session).detected if result is None else share_doubtful(session, result) or 0
+            return self.summary(session).detected if result is None else self.doubts_of(session).doubtful or 0
 
         self.results.scan()
         results = {}

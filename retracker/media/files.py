@@ -10,6 +10,7 @@ import zipfile
 import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -20,6 +21,7 @@ from retracker import host
 # What zipfile raises for damage, encryption or an unknown compression.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
 HASHED_BYTES = 2**26  # files that are larger together are known by their sizes and times
+NUM_SAMPLES, SAMPLE_BYTES = 16, 2**14
 
 
 class SavedBeside(PermissionError):
@@ -123,6 +125,23 @@ def fingerprint(paths: Sequence[Path]) -> str:
             facts = path.read_bytes() if is_small else facts
         sha256.update(facts)
     return sha256.hexdigest()
+
+
+def sample_of(path: Path) -> str:
+    """Hash pieces from all over a video. That tells recordings apart, without the seconds of a full hash."""
+    state = path.stat()
+    return _sample(path, (state.st_ino, state.st_size, state.st_mtime_ns))
+
+
+@lru_cache(maxsize=2048)  # videos of equal size are compared with each other's descriptions
+def _sample(path: Path, _version: tuple) -> str:
+    pieces = hashlib.sha256()
+    step = max(SAMPLE_BYTES, path.stat().st_size // NUM_SAMPLES)
+    with path.open("rb") as file:
+        for n in range(NUM_SAMPLES):
+            file.seek(n * step)
+            pieces.update(file.read(SAMPLE_BYTES))
+    return pieces.hexdigest()
 
 
 def spare_of(path: Path) -> Path:

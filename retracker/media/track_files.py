@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from unicodedata import normalize
 
 import numpy as np
@@ -31,9 +31,18 @@ MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all mi
 TRAIL = 12  # frames
 JPEG_QUALITY = 85
 
+SomeTracks = TypeVar("SomeTracks", bound=VideoTracks)
+
 
 def write_tracks_npz(path: Path, result: VideoTracks, video: str, num_bytes: int | None = None) -> None:
     """Write the known fields of a result, and its video: a path, or a name with the size of its file."""
+    write_npz(path, **result_arrays(path, result, video, num_bytes))
+
+
+def result_arrays(
+    path: Path, result: VideoTracks, video: str, num_bytes: int | None = None
+) -> dict[str, Any]:
+    """Collect the arrays of an .npz that is to lie at this path."""
     reason = _unless_stale(result.reason, result.visible)
     names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
     names += ["playback_fps", "keyframes", "individuals", "predicted"]
@@ -42,7 +51,8 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str, num_bytes: int
     arrays |= image_arrays(result, Path(path))
     arrays["video_bytes"] = num_bytes or (os.path.getsize(video) if os.path.isfile(video) else None)
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
-    write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
+    arrays = {"version": VERSION, "video": video, "source": source, "reason": reason} | arrays
+    return {name: array for name, array in arrays.items() if array is not None}
 
 
 def write_tracks_csv(
@@ -77,6 +87,19 @@ def write_tracks_csv(
 def frame_numbers(result: VideoTracks) -> Sequence[int]:
     """The video's number of each tracked frame."""
     return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
+
+
+def in_rows(result: SomeTracks, rows: Sequence[int]) -> SomeTracks:
+    """Select some frames of a result, with their keyframes, by their rows in ascending order."""
+    if len(rows) == len(result.tracks):
+        return result
+    frames = torch.tensor(frame_numbers(result))[rows]
+    fields = {name: getattr(result, name) for name in ("tracks", "visible", "confidence", "reason", "times")}
+    selected = {name: values[rows] for name, values in fields.items() if values is not None}
+    if result.keyframes is not None and result.queries is None:
+        keyframes = result.keyframes[torch.isin(result.keyframes[:, 1], frames)]
+        selected["keyframes"] = keyframes if len(keyframes) else None
+    return replace(result, frames=frames, **selected)
 
 
 def point_parts(result: VideoTracks) -> tuple[str, ...]:

@@ -147,13 +147,13 @@ def test_a_video_opens_with_the_tracks_of_its_own_result(app, folder):
     np.testing.assert_array_equal(shown["tracks"], np.load(folder / "tracks/bö_day 1_tracks.npz")["tracks"])
 
 
-def test_new_and_corrected_videos_are_tracked_as_the_command_would(start, folder, detector, capsys):
+def test_only_new_videos_are_tracked_by_the_app_and_by_the_command(start, folder, detector, capsys):
     copyfile(folder / NAMES[0], folder / "ann/day 2.mp4")
     with start(folder) as app:
         app.open_detector(detector)
         app.label(2, 5, [50.1, 60.7])
-        assert app.states() == ["done", "untracked", "corrected"]
-        assert (app.apply(), app.states()) == (2, ["done"] * 3)
+        assert app.states() == ["done", "untracked", "done"]
+        assert (app.apply(), app.states()) == (1, ["done"] * 3)
     command(folder, folder / "tracks/detector.safetensors", "--keyframes", folder / "labels.retracker")
     assert capsys.readouterr().out.count("done before") == 3
 
@@ -254,20 +254,6 @@ def test_a_corrected_video_that_has_gone_is_exported(app, folder):
     assert "50.25" in app.ask(1, "GET", "/download/csv?spread=1").text
 
 
-def test_labels_that_name_the_animals_otherwise_reach_the_whole_track(start, untracked, detector, tmp_path):
-    folder = copytree(untracked, tmp_path / "videos")
-    pair = retracker.read_detector(detector).with_animals(2)
-    pair.save(file := tmp_path / "pair.safetensors")
-    command(folder, file)
-    result = folder / "tracks/ann_day 1_tracks.npz"
-    exchanged = np.roll(np.load(result)["tracks"][0].clip(1, 127), len(PARTS), axis=0).tolist()
-    with start(folder, detector_file=file) as app:
-        app.ask(0, "PUT", "/labels", t=0, answers=dict(zip(pair.names, exchanged, strict=True)))
-        command(folder, file, "--keyframes", folder / "labels.retracker")
-        shown = np.load(io.BytesIO(app.ask(0, "GET", "/download/npz").content))
-    np.testing.assert_array_equal(shown["tracks"], np.load(result)["tracks"])
-
-
 def test_starting_with_another_detector_replaces_no_finished_tracks(start, folder, detector):
     with start(folder, detector_file=detector.with_stem("other")) as app:
         assert app.states() == ["outdated"] * 2
@@ -301,7 +287,7 @@ def test_a_study_is_listed_without_building_its_detectors_net(start, folder, det
     for options in ({"detector_file": detector}, {}):
         with start(folder, **options) as app:
             app.label(1, 5, [50, 60])
-            assert app.states() == ["done", "corrected"]
+            assert app.states() == ["done", "done"]
 
 
 def test_a_studys_detector_is_downloaded_with_its_net_and_its_new_names(app, detector, tmp_path):

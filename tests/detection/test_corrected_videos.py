@@ -247,7 +247,7 @@ def test_points_that_are_marked_as_hidden_are_said_to_be_no_keyframes(run):
 
 def test_intervals_that_are_marked_as_wrong_are_said_not_to_be_applied(capsys):
     chosen(study(anchors=[[1, 10, 5]], wrong=[[0, 0]]), DAYS)
-    assert "only the app applies" in capsys.readouterr().out
+    assert "only to the study's own results" in capsys.readouterr().out
 
 
 def test_edits_in_a_table_of_predictions_are_said_not_to_count(run):

@@ -28,9 +28,10 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 5
+VERSION = 6
 SUFFIX = ".retracker"
 PROJECT = f"labels{SUFFIX}"  # of a folder
+UPLOADS = "uploads"  # beside it
 ABOUT, VIDEO = "project.json", "film"  # in the archive; the video has its suffix, too
 
 
