@@ -224,6 +224,31 @@ def test_reviewed_tracks_stay_when_the_same_detector_tracks_again(app, folder, d
     assert app.points(0) == before
 
 
+@pytest.mark.parametrize("case", ["done", "deleted", "another detector"])
+def test_the_command_writes_the_review_into_every_format(start, folder, detector, case):
+    command(folder, detector, "--save", "csv")
+    with start(folder, detector_file=detector) as app:
+        app.label(1, 5, [50, 60])
+        app.ask(1, "PUT", "/points/2/wrong", stretches=[[4, 6]])
+    if case == "deleted":
+        (folder / "tracks/bö_day 1_tracks.npz").unlink()
+    command(folder, detector.with_stem("other") if case == "another detector" else detector, "--save", "csv")
+    for ending in ("npz", "csv"):
+        result = retracker.read_tracks(folder / f"tracks/bö_day 1_tracks.{ending}")
+        assert (result.tracks[5, 0].tolist(), result.confidence[4:7, 1].tolist()) == ([50, 60], [0] * 3)
+
+
+def test_a_failure_is_listed_until_the_video_is_replaced(start, folder, detector):
+    (folder / "bö/day 2.mp4").write_bytes(b"no video")
+    with pytest.raises(AssertionError):
+        command(folder, detector)
+    with start(folder) as app:
+        assert app.states() == ["done", "done", "failed"]
+        assert str(folder) not in app.videos()[2]["warning"] != ""
+        copyfile(folder / NAMES[0], folder / "bö/day 2.mp4")
+        assert app.states()[2] == "untracked"
+
+
 def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untracked, detector, tmp_path):
     folder = copytree(untracked, tmp_path / "videos")
     pair = retracker.read_detector(detector).with_animals(2)
