@@ -53,6 +53,7 @@ nav:
       - projects.md
       - learning.md
       - measuring.md
+      - summary.md
       - movement.md
       - napari.md
       - labels.md

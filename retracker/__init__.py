@@ -10,6 +10,7 @@ from retracker.legacy import moved
 
 if TYPE_CHECKING:
     from retracker.checkpoint import load
+    from retracker.demo.study_table import Summary, summarise
     from retracker.detection.detector import Detector, read_detector
     from retracker.detection.proposals import propose
     from retracker.learning import learn
@@ -18,8 +19,10 @@ if TYPE_CHECKING:
     from retracker.media.labels.queries import Labels
     from retracker.media.labels.reading import read_labels
     from retracker.media.labels.records import Label, Provenance, StoredVideo
+    from retracker.media.setups import Setup
     from retracker.media.stills import Stills
     from retracker.media.units import Axes, Scale
+    from retracker.media.zones import Circle, Polygon
     from retracker.results import TrackResult, read_tracks
     from retracker.results.animals import exchange
     from retracker.results.measuring import measure
@@ -41,6 +44,7 @@ __all__ = [
     "read_detector",
     "Detector",
     "Axes",
+    "Circle",
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
     "Dense",
@@ -50,10 +54,13 @@ __all__ = [
     "Mask",
     "OnlineTracker",
     "PairMatcher",
+    "Polygon",
     "Provenance",
     "Reason",
     "Scale",
+    "Setup",
     "StoredVideo",
+    "Summary",
     "TrackResult",
     "TrackingConfig",
     "check",
@@ -63,6 +70,7 @@ __all__ = [
     "measure",
     "read_labels",
     "read_tracks",
+    "summarise",
     "track",
     "verify",
     "warp",
@@ -79,6 +87,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 _HOMES = MappingProxyType(
     {
         "Axes": "retracker.media.units",
+        "Circle": "retracker.media.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
@@ -89,11 +98,14 @@ _HOMES = MappingProxyType(
         "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
+        "Polygon": "retracker.media.zones",
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
         "Scale": "retracker.media.units",
+        "Setup": "retracker.media.setups",
         "Stills": "retracker.media.stills",
         "StoredVideo": "retracker.media.labels.records",
+        "Summary": "retracker.demo.study_table",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",
         "check": "retracker.tracking.video",
@@ -108,6 +120,7 @@ _HOMES = MappingProxyType(
         "read_detector": "retracker.detection.detector",
         "read_labels": "retracker.media.labels.reading",
         "read_tracks": "retracker.results",
+        "summarise": "retracker.demo.study_table",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",
         "warp": "retracker.matching.matcher",

@@ -24,7 +24,7 @@ COMMANDS = {
     "propose": "the frames of new videos that are most worth labelling for a detector",
     "example": "make a small labelled study of rendered mice, to try learning and the review",
     "visualize": "draw tracks onto their video, also side by side",
-    "measure": "velocities, accelerations and angles of saved tracks, as a table and a plot",
+    "measure": "velocities and angles of saved tracks, or one table for a whole study",
     "match": "find the points of one image in another",
     "boost": "boost the descriptors of images",
     "demo": "the browser app: label, track, review and measure",

@@ -1,4 +1,4 @@
-"""``retracker measure``: measure saved tracks; and the same options for ``retracker track``."""
+"""``retracker measure``: measure saved tracks or a study; and the same options for ``retracker track``."""
 
 import re
 from argparse import Namespace
@@ -11,7 +11,10 @@ import torch
 from retracker.commands import shell, tables
 from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.commands.shell import say
+from retracker.demo.saved_study import update_result
+from retracker.demo.study_table import summarise
 from retracker.media.fitting import TIME, Fit, fit_curve, plotted_indices
+from retracker.media.setups import Setup
 from retracker.media.units import (
     Axes,
     Scale,
@@ -28,24 +31,71 @@ from retracker.results.measuring import Measurement, measure
 from retracker.types import VideoTracks
 
 OPTIONS = ("scale", "origin", "x_axis", "flip_y", "smoothing", "angle", "fixed")
+OF_A_FILE = ("angle", "distance", "fixed", "wrong", "plot", "plot_points", "fit", "fit_frames")
+OF_A_FOLDER = ("part", "bin", "positions")
 FRAMES = r"\s*(\d{1,15})\s*(?:[-–]\s*(\d{1,15})\s*)?"  # 10-20, or 10 for one
 
 
 def run(args: Namespace) -> None:
-    """Write ``<tracks>_measured.csv``, and perhaps a plot. Raises ValueError for a user's mistake."""
+    """Measure a folder or a file. Raises ValueError for a user's mistake."""
+    shell.refuse((not 0 < args.pixel_aspect < inf, "--pixel-aspect: expected a positive ratio"))
+    if args.tracks.is_dir():
+        _measure_study(args)
+    else:
+        _measure_file(args)
+
+
+def _measure_study(args: Namespace) -> None:
+    """Write ``<folder>_summary.csv``, and perhaps ``<folder>_positions.csv``."""
+    shell.refuse(
+        *((True, f"{option}: is for one file of tracks") for option in given_options(args, OF_A_FILE)),
+        (args.against != TIME, "--against: is for one file of tracks"),
+        ((args.x_axis or args.flip_y) and not args.origin, "for a folder, other axes need --origin"),
+        (args.pixel_aspect != 1 and not args.scale, "for a folder, --pixel-aspect needs --scale"),
+    )
+    shell.check_folder("--out", args.out)
+    _explain_x_axis(args)
+    setup = Setup(
+        scale=_scale(args, args.pixel_aspect) if args.scale else None,
+        axes=_axes(args, height=0, pixel_aspect=args.pixel_aspect) if args.origin else None,
+        fps=args.fps,
+        smoothing=args.smoothing,
+    )
+    summary = summarise(args.tracks, setup, part=args.part, bin_s=args.bin)
+    for note in summary.notes:
+        say(note)
+
+    writers = {"_summary.csv": summary.save}
+    if args.positions:
+        writers["_positions.csv"] = summary.save_positions
+    stem = unused_stem(args.tracks.resolve().name, args.out, list(writers), [args.tracks])
+    for ending, write in writers.items():
+        table = args.out / f"{stem}{ending}"
+        write(table)
+        note_inputs(table, [args.tracks])
+        say(f"wrote {table}")
+
+
+def _measure_file(args: Namespace) -> None:
+    """Write ``<tracks>_measured.csv``, and perhaps a plot."""
     quantities = tables.parse_names(args.plot or ("y" if args.fit or args.against != TIME else ""))
     for quantity in quantities:
         check_quantity(quantity)
     shell.refuse(
         (args.plot_points and not quantities, "--plot-points: is for --plot"),
         (args.fit_frames and not args.fit, "--fit-frames: is for --fit"),
-        (not 0 < args.pixel_aspect < inf, "--pixel-aspect: expected a positive ratio"),
+        *(
+            (True, f"{option}: is for a folder, but {args.tracks} is none")
+            for option in given_options(args, OF_A_FOLDER)
+        ),
     )
     wrong = [parse_stretch(text) for text in args.wrong]
+    distances = [tables.parse_names(text) for text in args.distance]
+    update_result(args.tracks)
     result = read_tracks(args.tracks)
     if result.size is None and args.origin is None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
-    measurement = _measure(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps)
+    measurement = _measure(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps, distances=distances)
     _explain_x_axis(args)
     if measurement.times is None:
         say(f"{args.tracks} holds no times, so the table has no velocities; --fps adds them")
@@ -81,9 +131,9 @@ def _fits(
     ]
 
 
-def given_options(args: Namespace) -> list[str]:
+def given_options(args: Namespace, names: Sequence[str] = OPTIONS) -> list[str]:
     """The options of measuring that the command line has."""
-    return [f"--{name.replace('_', '-')}" for name in OPTIONS if getattr(args, name) not in (None, False, [])]
+    return [f"--{name.replace('_', '-')}" for name in names if getattr(args, name) not in (None, False, [])]
 
 
 def check_options(args: Namespace, formats: Sequence[str]) -> None:

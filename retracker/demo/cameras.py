@@ -1,4 +1,4 @@
-"""One scale and one set of axes for all videos of a camera."""
+"""One setup for all videos of a camera."""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -8,6 +8,9 @@ from retracker.demo.points import UserError
 from retracker.demo.session import Session
 from retracker.demo.store import size_of
 from retracker.demo.workspace import Workspace
+
+# What belongs to a setup besides the scale: fields of ``Measuring``, and what the user is told.
+OF_A_CAMERA = {"axes": "axes", "fps": "frame rate", "smoothing": "smoothing", "zones": "zones"}
 
 
 def same_camera(workspace: Workspace, session: Session, pattern: str) -> list[Session]:
@@ -27,28 +30,26 @@ def shared_settings(session: Session) -> list[str]:
     work = session.work
     if work.measuring.followed:
         raise UserError("an origin that follows a point belongs to its own video", HTTPStatus.CONFLICT)
-    names = [name for name, value in (("scale", work.ruler), ("axes", work.measuring.axes)) if value]
+    names = ["scale"] if work.ruler else []
+    names += [name for field, name in OF_A_CAMERA.items() if getattr(work.measuring, field)]
     if not names:
         advice = "set them here first, or press this button in a video that has them"
-        raise UserError(f"this video has neither a scale nor axes: {advice}", HTTPStatus.CONFLICT)
+        raise UserError(f"this video has neither a scale nor axes nor zones: {advice}", HTTPStatus.CONFLICT)
     return names
 
 
-def share_scale(workspace: Workspace, session: Session, others: list[Session]) -> None:
-    """Give other videos the scale and the axes of one, without loading them. They keep what it lacks."""
-    ruler, measuring = session.work.ruler, session.work.measuring
+def share_setup(workspace: Workspace, session: Session, others: list[Session], *, whole: bool) -> None:
+    """Give other videos the setup of one, without loading them.
+
+    The page copies it ``whole``, so that all are measured alike. Otherwise they keep what it lacks, which
+    programs that were written for 0.6.0 expect.
+    """
+    work = session.work
+    settings = {field: value for field in OF_A_CAMERA if (value := getattr(work.measuring, field)) or whole}
     for other in others:
         other.check_idle()
     for other in others:
         with other.lock:
-            if other.is_loaded:
-                own = other.work
-                axes = measuring.axes or own.measuring.axes
-                other.edit(ruler=ruler or own.ruler, measuring=replace(own.measuring, axes=axes))
-                continue
-            about = other.stored or workspace.store.blank(other)
-            stored_axes = measuring.to_json()["axes"] or about["measuring"].get("axes")
-            other.stored = about | {
-                "ruler": ruler._asdict() if ruler else about["ruler"],
-                "measuring": about["measuring"] | {"axes": stored_axes},
-            }
+            own_ruler, own = workspace.store.setup_of(other)
+            ruler = work.ruler if work.ruler or whole else own_ruler
+            workspace.store.set_setup(other, ruler, replace(own, **settings))

@@ -9,7 +9,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.fitting import TIME, Fit
-from retracker.media.units import OF_ANGLES
+from retracker.media.units import OF_GROUPS
 from retracker.results.doubtful_values import doubtful_values
 from retracker.results.measuring import Measurement
 
@@ -63,16 +63,26 @@ def curves_json(
         }
         for angle in measurement.angles
     ]
+    distances = [
+        {"points": [ids[n] for n in distance.points], "distance": plotted(distance.length)}
+        for distance in measurement.distances
+    ]
     doubtful = doubtful_json(measurement, ids, quantity or "", against)
-    return {"points": points, "angles": angles, "smoothing": measurement.smoothing, "doubtful": doubtful}
+    return {
+        "points": points,
+        "angles": angles,
+        "distances": distances,
+        "smoothing": measurement.smoothing,
+        "doubtful": doubtful,
+    }
 
 
 def doubtful_json(measurement: Measurement, ids: Sequence[int], quantity: str, against: str) -> Json:
     """List the indices of each curve's doubtful values, by the ids of its points with commas between."""
     if quantity in measurement.curves:
         owners = list(map(str, ids))
-    elif quantity in OF_ANGLES and measurement.angles:
-        owners = [",".join(str(ids[n]) for n in angle.points) for angle in measurement.angles]
+    elif quantity in OF_GROUPS and measurement.groups(quantity):
+        owners = [",".join(str(ids[n]) for n in group.points) for group in measurement.groups(quantity)]
     else:
         return {}
     is_doubtful = doubtful_values(measurement, quantity, against)

@@ -1,4 +1,4 @@
-"""How a session's tracks are measured, apart from the scale: axes, smoothing, angles and the frame rate."""
+"""How a session's tracks are measured, apart from the scale: the rest of the setup, angles and distances."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace
@@ -7,8 +7,10 @@ from typing import Any
 from retracker.demo.points import UserError
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, checked_smoothing
+from retracker.media.zones import Zone, zones_from_json
 
 MAX_ANGLES = 12
+MAX_DISTANCES = 12
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -19,6 +21,8 @@ class Measuring:
     smoothing: int | None = None
     angles: tuple[tuple[int, ...], ...] = ()  # the keys of each angle's points
     fps: float | None = None  # at which the video was filmed
+    zones: tuple[Zone, ...] = ()
+    distances: tuple[tuple[int, ...], ...] = ()  # the keys of each pair of points
 
     def to_json(self) -> dict[str, Any]:
         return asdict(self)
@@ -35,6 +39,8 @@ class Measuring:
                 smoothing=None if given["smoothing"] is None else checked_smoothing(given["smoothing"]),
                 angles=_angles(given["angles"], keys),
                 fps=None if given["fps"] is None else check_fps(_number(given["fps"], "fps")),
+                zones=zones_from_json(given["zones"]),
+                distances=_distances(given["distances"], keys),
             )
         except ValueError as error:
             raise UserError(str(error)) from error
@@ -44,9 +50,11 @@ class Measuring:
             ) from error
 
     def among(self, keys: Collection[int]) -> "Measuring":
-        """A copy without the angles and the axes that have lost a point."""
+        """A copy without the angles, the distances and the axes that have lost a point."""
         angles = tuple(angle for angle in self.angles if set(angle).issubset(keys))
-        return replace(self, angles=angles, axes=self.axes if self.followed.issubset(keys) else None)
+        distances = tuple(pair for pair in self.distances if set(pair).issubset(keys))
+        axes = self.axes if self.followed.issubset(keys) else None
+        return replace(self, angles=angles, distances=distances, axes=axes)
 
     @property
     def followed(self) -> set[int]:
@@ -72,6 +80,16 @@ def _angles(angles: Any, keys: Collection[int]) -> tuple[tuple[int, ...], ...]:
         exist = all(type(key) is int and key in keys for key in angle)
         if not (exist and len(set(angle)) == len(angle) and len(angle) in (2, 3)):
             raise ValueError("an angle needs two or three different points")
+    return distinct
+
+
+def _distances(pairs: Any, keys: Collection[int]) -> tuple[tuple[int, ...], ...]:
+    distinct = tuple(dict.fromkeys(map(tuple, pairs)))
+    if len(distinct) > MAX_DISTANCES:
+        raise ValueError(f"there can be {MAX_DISTANCES} distances")
+    for pair in distinct:
+        if not (all(type(key) is int and key in keys for key in pair) and len(set(pair)) == len(pair) == 2):
+            raise ValueError("a distance needs two different points")
     return distinct
 
 

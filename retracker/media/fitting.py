@@ -12,7 +12,9 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.units import (
+    DISTANCE,
     OF_ANGLES,
+    OF_GROUPS,
     QUANTITIES,
     Motion,
     PointName,
@@ -167,7 +169,7 @@ def curves_of(motion: Motion, quantity: str, against: str, index: int) -> tuple[
         return curve, Curve(curve.name, motion.times, {"s": 1})
     if against == TIME:
         return curve, Curve(curve.name, frame_numbers(motion.tracks).double(), {"frame": 1})
-    alike = OF_ANGLES if quantity in OF_ANGLES else QUANTITIES
+    alike = next(names for names in (tuple(QUANTITIES), OF_ANGLES, (DISTANCE,)) if quantity in names)
     if against not in alike:
         raise ValueError(f"against: expected one of t, {', '.join(alike)} for {quantity}, got {against!r}")
     return curve, _curve(motion, against, index)
@@ -176,8 +178,8 @@ def curves_of(motion: Motion, quantity: str, against: str, index: int) -> tuple[
 def plotted_indices(motion: Motion, quantity: str, points: Sequence[PointName]) -> Sequence[int]:
     """The indices of the points, or of the angles, that a panel shows."""
     check_known(motion, quantity)
-    if quantity in OF_ANGLES:
-        return range(len(motion.angles))
+    if quantity in OF_GROUPS:
+        return range(len(motion.groups(quantity)))
     points = [points] if isinstance(points, str) else points
     indices = [point_index(motion.tracks, point) for point in points] or motion.moving
     if not 0 < len(indices) <= MAX_PLOTTED:
@@ -188,15 +190,16 @@ def plotted_indices(motion: Motion, quantity: str, points: Sequence[PointName]) 
 def subject_index(motion: Motion, quantity: str, subject: PointName | None) -> int:
     """The index of the point, or of the angle, whose quantity is meant; None stands for the only one."""
     check_known(motion, quantity)
-    if quantity not in OF_ANGLES:
+    if quantity not in OF_GROUPS:
         if subject is None and len(motion.moving) != 1:
             raise ValueError(f"fit: choose one of the {len(motion.moving)} points")
         return motion.moving[0] if subject is None else point_index(motion.tracks, subject)
-    names = [normalize("NFC", angle.name) for angle in motion.angles]
+    names = [normalize("NFC", group.name) for group in motion.groups(quantity)]
     wanted = normalize("NFC", subject) if isinstance(subject, str) else subject
     matches = [n for n, name in enumerate(names) if wanted in (None, name, n)]
     if len(matches) != 1:
-        raise ValueError(f"fit: choose one of the angles {', '.join(names)}")
+        kind = "distances" if quantity == DISTANCE else "angles"
+        raise ValueError(f"fit: choose one of the {kind} {', '.join(names)}")
     return matches[0]
 
 
@@ -207,6 +210,8 @@ def check_known(motion: Motion, quantity: str) -> None:
         raise ValueError(f"{quantity}: needs the times of the frames; state their rate (fps)")
     if quantity in OF_ANGLES and not motion.angles:
         raise ValueError(f"{quantity}: no angle was measured")
+    if quantity == DISTANCE and not motion.distances:
+        raise ValueError("distance: no pair of points was chosen")
 
 
 def _curve(motion: Motion, quantity: str, index: int) -> Curve:
@@ -214,6 +219,9 @@ def _curve(motion: Motion, quantity: str, index: int) -> Curve:
     if quantity in QUANTITIES:
         powers = {motion.unit: 1, "s": -QUANTITIES[quantity]}
         return Curve(motion.tracks.labels[index], motion.curves[quantity][:, index], powers)
+    if quantity == DISTANCE:
+        distance = motion.distances[index]
+        return Curve(distance.name, distance.length, {motion.unit: 1})
     angle = motion.angles[index]
     if quantity == "angle":
         return Curve(angle.name, angle.degrees, {"°": 1})

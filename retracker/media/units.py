@@ -23,7 +23,9 @@ MIN_SMOOTHING, MAX_SMOOTHING = 3, 301  # frames; a parabola needs three
 MAX_LISTED = 12  # names of points, in a message
 # The quantities of a point, in the order of their columns, and the power of seconds in their unit.
 QUANTITIES = {"x": 0, "y": 0, "path": 0, "speed": 1, "vx": 1, "vy": 1, "ax": 2, "ay": 2, "acceleration": 2}
-OF_ANGLES = ("angle", "angular_velocity")  # what else a plot can show
+OF_ANGLES = ("angle", "angular_velocity")
+DISTANCE = "distance"
+OF_GROUPS = (*OF_ANGLES, DISTANCE)  # what a plot can show of several points together
 
 PointName = str | int  # a point's name, or its id
 Stretch = tuple[PointName, int, int]  # a point, and a first and a last frame of the video
@@ -114,6 +116,20 @@ class Angle(NamedTuple):
         return f"<Angle {self.name} in {len(self.degrees)} frames>"
 
 
+class Distance(NamedTuple):
+    """The distance between two points, in each frame.
+
+    Attributes:
+        name: The names of the points, joined by a hyphen.
+        points: Their indices among the tracks.
+        length: The distance, (T,). It is NaN where one of them is hidden.
+    """
+
+    name: str
+    points: tuple[int, ...]
+    length: Float[Tensor, " T"]
+
+
 @dataclass(frozen=True, kw_only=True)
 class Motion:
     """Tracks in ``unit`` and seconds. Values are NaN where a point is hidden, as its position is a guess."""
@@ -128,6 +144,11 @@ class Motion:
     acceleration: Float[Tensor, "T N 2"]
     angles: tuple[Angle, ...]
     references: tuple[int, ...] = ()  # the indices of fixed points, and of the one that the origin follows
+    distances: tuple[Distance, ...] = ()
+
+    def groups(self, quantity: str) -> Sequence[Angle | Distance]:
+        """The angles or the distances, whichever have this one of ``OF_GROUPS``."""
+        return self.distances if quantity == DISTANCE else self.angles
 
     @property
     def moving(self) -> list[int]:
@@ -176,6 +197,12 @@ class Motion:
             columns[f"{heading}_deg"] = angle.degrees[:, None].where(at_vertex, torch.nan)
             if self.times is not None:
                 columns[f"{heading}_deg_per_s"] = angle.degrees_per_s[:, None].where(at_vertex, torch.nan)
+        for distance in self.distances:
+            heading = re.sub(r"[\W_]+", "_", f"distance {distance.name}")
+            while f"{heading}_{self.unit}" in columns:
+                heading += "_"
+            is_first = torch.arange(self.xy.shape[1]) == distance.points[0]
+            columns[f"{heading}_{self.unit}"] = distance.length[:, None].where(is_first, torch.nan)
         return columns
 
 
@@ -189,16 +216,17 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
     wrong: Iterable[Stretch] = (),
     fps: float | int | None = None,
     fixed: Mapping[Any, Sequence[float | int]] | None = None,
+    distances: Iterable[Sequence[PointName]] = (),
 ) -> Motion:
     """Convert tracks to physical units; ``retracker.measure`` describes the arguments."""
     scale = scale or Scale(unit_per_px=1.0, unit="px")
-    result = _without_stretches(with_fixed_points(_timed(result, fps), fixed or {}), wrong)
+    result = _without_stretches(with_fixed_points(with_times(result, fps), fixed or {}), wrong)
     references = [point_index(result, name) for name in fixed or {}]
     if axes is None:
         if result.size is None:
             raise ValueError("the size of the frames is not known, nor their lower edge: choose an origin")
         axes = Axes(origin=(0.0, result.size[0]))
-    in_image = _in_axes(result.tracks.double(), scale, axes)
+    in_image = in_axes(result.tracks.double(), scale, axes)
     is_known = result.visible & in_image.isfinite().all(-1)
     xy = in_image = in_image.where(is_known[..., None], torch.nan)
     if isinstance(axes.origin, str | int):
@@ -208,7 +236,7 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
     # Without times, the frame numbers still give the path; rates of change stay unknown.
     clock = frame_numbers(result).double() if result.times is None else result.times
     per_second = torch.nan if result.times is None else 1.0
-    window = _default_smoothing(result.times) if smoothing is None else checked_smoothing(smoothing)
+    window = default_smoothing(result.times) if smoothing is None else checked_smoothing(smoothing)
     velocity = derivative(xy, clock, window)
     acceleration = derivative(xy, clock, 2 * window - 1, order=2)  # as far as two first derivatives reach
 
@@ -230,7 +258,16 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
         acceleration=acceleration * per_second,
         angles=tuple(measured_angles),
         references=tuple(references),
+        distances=tuple(_distance(result, in_image, names) for names in distances),
     )
+
+
+def _distance(result: VideoTracks, xy: Float[Tensor, "T N 2"], names: Sequence[PointName]) -> Distance:
+    points = () if isinstance(names, str) else tuple(point_index(result, name) for name in names)
+    if len(points) != 2 or points[0] == points[1]:
+        raise ValueError(f"distance: expected two different points, got {names!r}")
+    name = "-".join(result.labels[n] for n in points)
+    return Distance(name, points, (xy[:, points[0]] - xy[:, points[1]]).norm(dim=-1))
 
 
 def with_fixed_points(result: VideoTracks, fixed: Mapping[Any, Sequence[float | int]]) -> VideoTracks:
@@ -279,8 +316,8 @@ def checked_smoothing(smoothing: object) -> int:
 
 def check_quantity(quantity: str) -> None:
     """Raise ValueError unless a plot can show it."""
-    if quantity not in (*QUANTITIES, *OF_ANGLES):
-        raise ValueError(f"plot: expected some of {', '.join((*QUANTITIES, *OF_ANGLES))}, got {quantity!r}")
+    if quantity not in (*QUANTITIES, *OF_GROUPS):
+        raise ValueError(f"plot: expected some of {', '.join((*QUANTITIES, *OF_GROUPS))}, got {quantity!r}")
 
 
 def point_index(result: VideoTracks, point: PointName) -> int:
@@ -316,7 +353,7 @@ def frame_numbers(result: VideoTracks) -> Int[Tensor, " T"]:
     return torch.arange(len(result.tracks)) if result.frames is None else result.frames
 
 
-def _timed(result: VideoTracks, fps: float | int | None) -> VideoTracks:
+def with_times(result: VideoTracks, fps: float | int | None) -> VideoTracks:
     """The tracks with their times: from the video's rate ``fps``, their timestamps, or their own rate."""
     frames = frame_numbers(result)
     stride = max(1, int(frames.diff().min())) if len(frames) > 1 else 1
@@ -353,7 +390,7 @@ def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTr
     )
 
 
-def _in_axes(tracks: Float[Tensor, "T N 2"], scale: Scale, axes: Axes) -> Float[Tensor, "T N 2"]:
+def in_axes(tracks: Float[Tensor, "T N 2"], scale: Scale, axes: Axes) -> Float[Tensor, "T N 2"]:
     """Positions along the axes; from the image's corner, if the origin follows a point."""
     origin = (0.0, 0.0) if isinstance(axes.origin, str | int) else axes.origin
     right = (tracks[..., 0] - origin[0]) * scale.unit_per_px * scale.pixel_aspect
@@ -364,7 +401,7 @@ def _in_axes(tracks: Float[Tensor, "T N 2"], scale: Scale, axes: Axes) -> Float[
     return torch.stack([x, -y if axes.flip_y else y], dim=-1)
 
 
-def _default_smoothing(times: Float[Tensor, " T"] | None) -> int:
+def default_smoothing(times: Float[Tensor, " T"] | None) -> int:
     """The frames within ``HALF_WINDOW_S`` of a frame, and at least its neighbours."""
     interval = 0.0 if times is None or len(times) < 2 else times.diff().median().item()
     half_window = round(HALF_WINDOW_S / interval) if interval > 0 else 1

@@ -5,20 +5,21 @@ import torch.nn.functional as F
 from jaxtyping import Bool
 from torch import Tensor
 
-from retracker.media.fitting import TIME
-from retracker.media.units import OF_ANGLES, QUANTITIES, Motion, point_index
+from retracker.media.fitting import TIME, curves_of
+from retracker.media.units import OF_GROUPS, QUANTITIES, Motion, point_index
 from retracker.results.review import doubtful_mask
 
 ORDERS = QUANTITIES | {"angular_velocity": 1}  # of the derivatives
 
 
 def doubtful_values(motion: Motion, quantity: str, against: str = TIME) -> Bool[Tensor, "T K"]:
-    """Mark the doubtful values of a plotted quantity, for each point or for each angle."""
+    """Mark the doubtful values of a plotted quantity, for each point, angle or distance."""
     # A hidden position is in no value.
     is_doubtful = doubtful_mask(motion.tracks) & motion.tracks.visible
-    if quantity in OF_ANGLES:
-        is_doubtful = torch.stack([is_doubtful[:, angle.points].any(1) for angle in motion.angles], dim=1)
-        curves = [angle.degrees if quantity == "angle" else angle.degrees_per_s for angle in motion.angles]
+    if quantity in OF_GROUPS:
+        groups = motion.groups(quantity)
+        is_doubtful = torch.stack([is_doubtful[:, group.points].any(1) for group in groups], dim=1)
+        curves = [curves_of(motion, quantity, TIME, n)[0].values for n in range(len(groups))]
         values = torch.stack(curves, dim=1)
     else:
         values = motion.curves[quantity]

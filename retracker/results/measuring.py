@@ -31,6 +31,7 @@ class Measurement(Motion):
         acceleration: Its components ax and ay, (T, N, 2).
         path: The distance travelled since the point was first visible, (T, N).
         angles: An ``Angle`` for each that was asked for.
+        distances: A ``Distance`` for each pair of points that was asked for.
         times: The time of each frame in seconds, (T,), or None.
         unit: The unit of length.
         smoothing: The number of frames that a velocity was fitted to.
@@ -89,8 +90,9 @@ class Measurement(Motion):
 
         Args:
             path: A .png, .pdf or .svg file. Without it, an image is returned that shows in a notebook.
-            quantities: Some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle and angular_velocity.
-                The default is those of ``fits``, or else x, y, speed and angle, as far as they are known.
+            quantities: Some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle, angular_velocity and
+                distance. The default is those of ``fits``, or else x, y, speed, angle and distance, as far as
+                they are known.
             points: Names or ids of up to 12 points. The default is those of ``fits``, or else all but
                 fixed points and the origin.
             against: The horizontal axis: "t" for time, or a quantity. With "x", the default plot is the
@@ -122,6 +124,7 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
     wrong: Iterable[Stretch] = (),
     fps: float | int | None = None,
     fixed: Mapping[Any, Sequence[float | int]] | None = None,
+    distances: Iterable[Sequence[PointName]] = (),
 ) -> Measurement:
     """Measure positions, velocities, accelerations and angles of tracks.
 
@@ -137,12 +140,21 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
         fps: The rate at which the video was filmed, if the result's times are missing or wrong.
         fixed: Points that stay at a position (x, y) in pixels, by their names, such as a pivot. They come
             after the tracked points. The name or id of a tracked point holds that point still instead.
+        distances: Pairs of points, by their names or ids, whose distance is measured in each frame.
 
     Raises:
         ValueError: If a point does not exist, a number is out of range, or there are no ``axes`` and the
             size of the frames is unknown, as it is for tracks from a .csv.
     """
     motion = units.measure(
-        result, scale, axes=axes, smoothing=smoothing, angles=angles, wrong=wrong, fps=fps, fixed=fixed
+        result,
+        scale,
+        axes=axes,
+        smoothing=smoothing,
+        angles=angles,
+        wrong=wrong,
+        fps=fps,
+        fixed=fixed,
+        distances=distances,
     )
     return Measurement(**{field.name: getattr(motion, field.name) for field in fields(motion)})

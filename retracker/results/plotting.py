@@ -6,11 +6,12 @@ from pathlib import Path
 import torch
 
 from retracker.media.fitting import TIME, Fit, curves_of, plotted_indices
-from retracker.media.units import OF_ANGLES, QUANTITIES, Motion, PointName
+from retracker.media.units import OF_GROUPS, QUANTITIES, Motion, PointName
 from retracker.results.doubtful_values import doubtful_values
 from retracker.visualize.curves import FittedLine, TimePanel, write_time_plot
 
 FIT_STEPS = 100  # of a drawn curve
+USUAL = ("x", "y", "speed", "angle", "distance")  # what is plotted over time, unless others are chosen
 
 
 def plot_motion(
@@ -23,8 +24,8 @@ def plot_motion(
 ) -> None:
     """Write a panel for each quantity; ``Measurement.plot`` describes the arguments."""
     against = against or (fits[0].against if fits else TIME)
-    known = [*motion.curves, *(OF_ANGLES if motion.angles else ())]
-    usual = [name for name in ("x", "y", "speed", "angle") if name in known] if against == TIME else ["y"]
+    known = [*motion.curves, *filter(motion.groups, OF_GROUPS)]
+    usual = [name for name in USUAL if name in known] if against == TIME else ["y"]
     quantities = [quantities] if isinstance(quantities, str) else quantities
     quantities = quantities or list(dict.fromkeys(fit.quantity for fit in fits)) or usual
     for fit in fits:

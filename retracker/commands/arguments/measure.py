@@ -38,9 +38,14 @@ def add_measuring(parser: OneLineParser) -> None:
 
 def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     about = "Measure saved tracks: positions, velocities, accelerations and angles, as a table and a plot."
+    about += " For a folder, write one table with a row for each video and animal."
     parser = OneLineParser(prog="retracker measure", description=about)
     add = parser.add_argument
-    add("tracks", type=Path, help="an .npz or .csv file of retracker track, or of the demo")
+    add(
+        "tracks",
+        type=Path,
+        help="an .npz or .csv file of retracker track, or of the demo; or a study's folder",
+    )
     add_measuring(parser)
     rate = "frames per second when filming, such as 240 or 1/30 (default: the times of the tracks)"
     add("--fps", type=frame_rate, metavar="RATE", help=rate)
@@ -48,13 +53,23 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--wrong", action="append", default=[], metavar="POINT:FIRST-LAST", help=wrong)
     aspect = "a pixel's width divided by its height, for anamorphic videos (default: 1)"
     add("--pixel-aspect", type=float, default=1.0, metavar="RATIO", help=aspect)
-    plot = "also plot some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle, angular_velocity"
+    distance = "the distance between two points; may be repeated"
+    add("--distance", action="append", default=[], metavar="A,B", help=distance)
+    plot = (
+        "also plot some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle, angular_velocity, distance"
+    )
     add("--plot", metavar="A,B,...", help=plot)
     add("--plot-points", metavar="A,B,...", help="names or ids of the points (default: all that move)")
     add("--against", default="t", metavar="QUANTITY", help="the horizontal axis, such as x (default: time)")
     add("--fit", choices=("line", "parabola"), help="fit this to each curve of --plot (default: to y)")
     add("--fit-frames", metavar="FIRST-LAST", help="the frames to fit, such as 10-20 (default: all)")
     add("--out", type=Path, default=Path("."), help="folder for the files (default: this one)")
+
+    about = "Each video is measured with its setup from the browser app, unless an option above replaces it."
+    add = parser.add_argument_group("for a folder", about).add_argument
+    add("--part", metavar="NAME", help="the body part to measure (default: the centre of the body)")
+    add("--bin", type=decimal, metavar="SECONDS", help="a row for every so many seconds of each video")
+    add("--positions", action="store_true", help="also write one long table of all positions")
     return parser.parse_args(argv)
 
 

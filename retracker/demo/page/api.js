@@ -22,8 +22,8 @@ export function own(method, path = "", body = undefined) {
   return call(method, `api/sessions/${session}${path}`, body);
 }
 
-export function framePath(t) {
-  return `api/sessions/${session}/frames/${t}`;
+export function framePath(t, key = session) {
+  return `api/sessions/${key}/frames/${t}`;
 }
 
 export async function download(kind, { trail, hidden, measured, minConfidence, all }) {
@@ -56,6 +56,20 @@ export async function saveProject(settings, film) {
   const reply = await fetchOrFail(`api/sessions/${session}/project`, { method: "POST", headers, body });
   await saveAs(reply, "retracker");
   return reply.headers.get("retracker-film") === "1";
+}
+
+// Yields the lines of JSON of a long answer as they arrive.
+export async function* stream(path, body, signal) {
+  const reply = await fetchOrFail(path, { method: "POST", body: JSON.stringify(body), signal });
+  if (!reply.ok) await answer(reply);
+  const reader = reply.body.pipeThrough(new TextDecoderStream()).getReader();
+  let begun = "";
+  for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+    const lines = piece.value.split("\n");
+    lines[0] = begun + lines[0];
+    begun = lines.pop();
+    for (const line of lines) yield JSON.parse(line);
+  }
 }
 
 // Send a file as it is.

@@ -126,7 +126,7 @@ function cross(context, at, radius) {
   }
 }
 
-function text(context, words, x, y, colour = PAPER) {
+export function text(context, words, x, y, colour = PAPER) {
   context.font = FONT;
   context.textBaseline = "middle";
   context.lineJoin = "round";

@@ -1,13 +1,16 @@
-// Measuring: the tools for the scale, the axes, angles, fixed points and wrong stretches, their settings, and the plot.
+// Measuring: the tools for the scale, the axes, zones, angles, distances, fixed points and wrong stretches, their settings, and the plot.
 
 import { downloadPlot, own } from "./api.js";
 import { Axes } from "./axes.js";
+import { $, counted } from "./dom.js";
 import { mayLose } from "./losses.js";
-import { isOfAngles, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
+import { isOfGroups, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
 import { Plot } from "./plot.js";
 import { Ruler } from "./ruler.js";
+import { Summary } from "./summary.js";
+import { Zones } from "./zones.js";
 
-const $ = (id) => document.getElementById(id);
+const PICK_PAIR = ["Click the first of the two points", "Click the second point"];
 const PICK = [
   "Click the first of the angle's three points",
   "Click the point at the angle's vertex",
@@ -15,12 +18,13 @@ const PICK = [
 ];
 
 export class Measuring {
-  // Callbacks in `on`: change(ask) makes an edit, render(), go(t), toast(text, options), timeOf(t) of playback
+  // Callbacks in `on`: change(ask) makes an edit, render(), go(t), toast(text, options), timeOf(t) of playback, visit(session)
   constructor(on) {
     this.on = on;
     this.view = null; // what show() was given last
     this.entries = []; // of the list of angles and wrong stretches
-    this.picked = null; // the ids of an angle that is being added
+    this.picked = null; // the ids of an angle or a distance that is being added
+    this.picksPair = false; // it is a distance
     this.fixing = false; // the next click makes a fixed point
     this.marking = null; // { id, t } of a wrong stretch that has no end yet
     const failed = (error) => on.toast(error.message, { bad: true });
@@ -28,11 +32,15 @@ export class Measuring {
     this.plot = new Plot($("plot"), on.go);
     this.ruler = new Ruler({ changed: on.render, set: (answer) => this.edit("/ruler", answer, "speed") });
     this.axes = new Axes({ changed: on.render, set: (axes) => this.edit("/measuring", { axes }, "y") });
+    this.zones = new Zones({ changed: on.render, begin: (start) => this.begin(start), set: (zones) => on.change(() => own("PUT", "/measuring", { zones })) });
+    this.summary = new Summary((session) => on.visit(session).catch(failed));
     const clicks = {
       measure: () => this.begin(() => this.ruler.begin(this.view.work.ruler)),
       axes: () => this.begin(() => this.axes.begin(this.chosen.axes, this.view.points.get(this.chosen.axes?.origin), this.placed(this.chosen.axes)?.origin)),
       fix: () => this.begin(() => { this.fixing = true; }),
-      angle: () => this.begin(() => { this.picked = []; }),
+      angle: () => this.begin(() => { [this.picked, this.picksPair] = [[], false]; }),
+      distance: () => this.begin(() => { [this.picked, this.picksPair] = [[], true]; }),
+      camera: () => this.shareSetup().catch(failed),
       wrong: () => this.markWrong(),
       "plot-save": () => this.savePlot().catch(failed),
     };
@@ -54,9 +62,14 @@ export class Measuring {
     return $("quantity").value || "confidence";
   }
 
+  // The ids of each distance if these are plotted, and else of each angle.
+  get groups() {
+    return this.quantity === "distance" ? this.chosen.distances : this.chosen.angles;
+  }
+
   // What the plot has on its horizontal axis.
   get against() {
-    return isOfAngles(this.quantity) || $("plot-box").hidden ? "t" : $("against").value || "t";
+    return isOfGroups(this.quantity) || $("plot-box").hidden ? "t" : $("against").value || "t";
   }
 
   // The points with curves: fixed ones and the origin only if they are selected, or alone.
@@ -69,8 +82,8 @@ export class Measuring {
   // The id of the point, or the index of the angle, that is fitted: the selected or the only one.
   get subject() {
     const { selected } = this.view;
-    if (!isOfAngles(this.quantity)) return selected ?? (this.moving.length === 1 ? this.moving[0].id : null);
-    return this.chosen.angles.length ? Math.max(0, this.chosen.angles.findIndex((ids) => ids.includes(selected))) : null;
+    if (!isOfGroups(this.quantity)) return selected ?? (this.moving.length === 1 ? this.moving[0].id : null);
+    return this.groups.length ? Math.max(0, this.groups.findIndex((ids) => ids.includes(selected))) : null;
   }
 
   // What the server is asked for.
@@ -99,10 +112,10 @@ export class Measuring {
   // ---- tools
 
   get task() {
-    if (this.picked) return PICK[this.picked.length];
+    if (this.picked) return (this.picksPair ? PICK_PAIR : PICK)[this.picked.length];
     if (this.fixing) return "Click a place that stays still, or a point to hold it there";
     if (this.marking) return `Go to the other end of the wrong stretch of ${this.view.points.get(this.marking.id)?.title}, and press W`;
-    return this.ruler.task || this.axes.task;
+    return this.ruler.task || this.axes.task || this.zones.task;
   }
 
   begin(start) {
@@ -113,18 +126,20 @@ export class Measuring {
 
   // Put down the tool that is in use; returns whether there was one.
   cancel() {
-    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.picked || this.marking || this.fixing);
+    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.zones.placing || this.picked || this.marking || this.fixing);
     this.fixing = false;
     this.picked = this.marking = null;
     if (this.ruler.ends) this.ruler.close();
     if (this.axes.placing) this.axes.close();
+    if (this.zones.placing) this.zones.close();
     return inUse;
   }
 
   // Enter; returns whether a tool took it.
   confirm() {
     if (this.axes.placing) this.axes.finish();
-    else if (this.picked?.length === 2) this.addAngle();
+    else if (this.zones.placing) this.zones.finish();
+    else if (this.picked?.length === 2) this.addPicked();
     else return Boolean(this.picked);
     return true;
   }
@@ -133,6 +148,7 @@ export class Measuring {
   async place(xy, point, t) {
     if (this.ruler.placing) return this.ruler.click(xy);
     if (this.axes.placing) return this.axes.click(xy, this.view.clip.pixel_aspect, point);
+    if (this.zones.placing) return this.zones.click(xy);
     if (this.fixing) return this.fix(point ? { x: point.x[t], y: point.y[t] } : xy, point, t);
     const id = point?.id ?? (await this.on.change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] })))?.[0];
     return id === undefined || this.pick(id);
@@ -149,16 +165,27 @@ export class Measuring {
   pick(id) {
     if (!this.picked) return false;
     if (!this.picked.includes(id)) this.picked.push(id);
-    if (this.picked.length === 3) this.addAngle();
+    if (this.picked.length === (this.picksPair ? 2 : 3)) this.addPicked();
     this.on.render();
     return true;
   }
 
-  addAngle() {
-    const angles = [...this.chosen.angles, this.picked];
+  addPicked() {
+    $("quantity").value = this.picksPair ? "distance" : "angle";
+    const groups = [...this.groups, this.picked];
     this.picked = null;
-    $("quantity").value = "angle";
-    this.edit("/measuring", { angles });
+    this.edit("/measuring", this.picksPair ? { distances: groups } : { angles: groups });
+  }
+
+  async shareSetup() {
+    const named = prompt("Which videos are of this camera? Type a part of their name or folder, or nothing for all of this frame size.", "");
+    if (named === null) return;
+    const { count, names, settings } = await own("POST", "/camera", { named });
+    if (!count) throw new Error("No other video has such a name and this frame size");
+    const others = counted(count, "other video");
+    if (!confirm(`Use the setup of this video (${settings.join(", ")}) for ${others} (${names})? It replaces their whole setup.`)) return;
+    await own("POST", "/camera", { named, apply: true, whole: true });
+    this.on.toast(`Copied the setup to ${others}`);
   }
 
   // The first call begins a stretch in the frame that is shown, and the second ends it.
@@ -203,10 +230,11 @@ export class Measuring {
     if (!clip) return;
     if (this.picked) this.picked = this.picked.filter((id) => points.get(id));
     if (!points.get(this.marking?.id)) this.marking = null;
-    if (!$("plot-box").hidden || this.chosen.angles.length) {
+    if (!$("plot-box").hidden || this.chosen.angles.length || this.chosen.distances.length) {
       this.motion.want([...new Set([...this.moving, ...points.list])], selected, this.plotted, `${work.revision} ${recorded}`, locked);
     }
     this.showControls();
+    this.zones.show(this.chosen.zones, clip.pixel_aspect, locked);
     this.showList();
     const lines = this.lines();
     $("strip-label").textContent = $("strip-label").title = this.legend(lines);
@@ -224,7 +252,7 @@ export class Measuring {
     $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
     $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
     $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
-    for (const id of ["measure", "axes", "angle", "fix", "fps", "smoothing"]) $(id).disabled = locked;
+    for (const id of ["measure", "axes", "angle", "distance", "zone", "fix", "fps", "smoothing"]) $(id).disabled = locked;
     $("wrong").disabled = locked || !points.map.size;
     $("views").classList.toggle("beside", $("plot-large").checked);
     $("rate-missing").hidden = !clip.lacks_rate || this.chosen.fps !== null;
@@ -243,7 +271,7 @@ export class Measuring {
   showFit() {
     const { fit } = this;
     $("fit-row").hidden = $("plot-box").hidden;
-    $("against").disabled = isOfAngles(this.quantity);
+    $("against").disabled = isOfGroups(this.quantity);
     $("fit-frames").hidden = !$("fit").value;
     [$("fit-first").placeholder, $("fit-last").placeholder] = this.view.work.span;
     const hint = this.subject === null ? "Select the point to fit" : "";
@@ -261,6 +289,12 @@ export class Measuring {
         value: written(this.motion.at(ids, "angle", t), "°"),
         open: () => { $("quantity").value = "angle"; this.on.render(); },
         remove: () => this.edit("/measuring", { angles: this.chosen.angles.filter((other) => `${other}` !== `${ids}`) }),
+      })),
+      ...this.chosen.distances.map((ids) => ({
+        words: `distance ${this.nameOf(ids)}`,
+        value: written(this.motion.at(ids, "distance", t), this.motion.unitOf("distance")),
+        open: () => { $("quantity").value = "distance"; this.on.render(); },
+        remove: () => this.edit("/measuring", { distances: this.chosen.distances.filter((other) => `${other}` !== `${ids}`) }),
       })),
       ...points.list.filter(({ kind }) => kind === "fixed").map((point) => ({
         words: `${point.title} is fixed`,
@@ -294,7 +328,7 @@ export class Measuring {
   // The curves of the chosen quantity. Those that have nothing to do with the selected point are faint.
   lines() {
     const { points, selected } = this.view;
-    const owners = isOfAngles(this.quantity) ? this.chosen.angles : this.moving.map((point) => point.id);
+    const owners = isOfGroups(this.quantity) ? this.groups : this.moving.map((point) => point.id);
     const lines = owners.map((owner) => {
       const ids = [owner].flat();
       const vertex = points.get(ids.at(-2) ?? owner);
@@ -309,6 +343,7 @@ export class Measuring {
   showPlot(lines) {
     const { work, t } = this.view;
     const { quantity, motion } = this;
+    const toAdd = quantity === "distance" ? "Press Add distance, and click two points" : "Press Add angle, and click three points";
     this.plot.show({
       title: `${quantity.replace("_", " ")} (${motion.unitOf(quantity)})`,
       across: this.against === "t" ? null : `${this.against} (${motion.unitOf(this.against)})`,
@@ -320,7 +355,7 @@ export class Measuring {
       span: work.span,
       t,
       timeOf: (frame) => this.timeOf(frame),
-      hint: isOfAngles(quantity) && !this.chosen.angles.length ? "Press Add angle, and click three points" : "Track a point to see its curve",
+      hint: isOfGroups(quantity) && !this.groups.length ? toAdd : "Track a point to see its curve",
     });
     $("plot-save").disabled = !lines.length || Boolean(this.fit?.error);
   }
@@ -336,8 +371,8 @@ export class Measuring {
     const { points, focus, t } = this.view;
     const { quantity, motion } = this;
     if (quantity === "confidence" && focus) return `of ${focus.title}, mean ${focus.mean.toFixed(2)}`;
-    const line = isOfAngles(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === this.subject);
-    if (!line) return points.map.size && !focus && !isOfAngles(quantity) ? "of all points; select one for its numbers" : "";
+    const line = isOfGroups(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === this.subject);
+    if (!line) return points.map.size && !focus && !isOfGroups(quantity) ? "of all points; select one for its numbers" : "";
     const all = summary(line.values);
     if (!all) return `of ${line.name}: not tracked yet`;
     const now = `${line.name}: ${written(motion.at(line.owner, quantity, t), motion.unitOf(quantity))}`;
@@ -348,7 +383,7 @@ export class Measuring {
   // What the list of points shows in place of the confidence: { title, value(point) }, or null.
   get column() {
     const { quantity, motion } = this;
-    if (!this.view.clip || quantity === "confidence" || isOfAngles(quantity)) return null;
+    if (!this.view.clip || quantity === "confidence" || isOfGroups(quantity)) return null;
     return { title: `${quantity}, ${motion.unitOf(quantity)}`, value: (point) => written(motion.at(point.id, quantity, this.view.t)) };
   }
 
@@ -357,11 +392,12 @@ export class Measuring {
     const { clip, work, points, t } = this.view;
     if (!clip) return {};
     const plotted = this.quantity !== "confidence";
-    const ruler = plotted && !isOfAngles(this.quantity) && !this.ruler.ends ? work.ruler : null;
+    const ruler = plotted && !isOfGroups(this.quantity) && !this.ruler.ends ? work.ruler : null;
     const ends = this.ruler.ends ?? (ruler && [ruler.start, ruler.end]);
     const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
     return {
-      placing: this.ruler.placing || this.axes.placing || this.picked !== null || this.fixing,
+      drawZones: document.body.dataset.step === "measure" ? (...canvas) => this.zones.draw(...canvas) : null,
+      placing: this.zones.placing || this.ruler.placing || this.axes.placing || this.picked !== null || this.fixing,
       takesPoints: this.axes.placing || this.picked !== null || this.fixing,
       picked: this.picked?.map((id) => points.get(id)),
       ends: ends?.map(([x, y]) => ({ x, y })),

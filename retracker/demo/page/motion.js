@@ -8,6 +8,7 @@ const PER_TIME = { speed: "/s", vx: "/s", vy: "/s", angular_velocity: "/s", ax: 
 
 export const isRate = (quantity) => quantity in PER_TIME;
 export const isOfAngles = (quantity) => quantity === "angle" || quantity === "angular_velocity";
+export const isOfGroups = (quantity) => isOfAngles(quantity) || quantity === "distance";
 
 export class Motion {
   // Callbacks in `on`: measured() when there are new curves, failed(error)
@@ -43,9 +44,10 @@ export class Motion {
     return (isOfAngles(quantity) ? "°" : this.curves.unit) + (PER_TIME[quantity] ?? "");
   }
 
-  // The values of a point, or of the angle between some points, from the first chosen frame on.
+  // The values of a point, or of the angle or the distance between some points, from the first chosen frame on.
   curve(owner, quantity) {
-    const curves = Array.isArray(owner) ? this.curves.angles.find(({ points }) => `${points}` === `${owner}`) : this.curves.points[owner];
+    const groups = quantity === "distance" ? this.curves.distances : this.curves.angles;
+    const curves = Array.isArray(owner) ? groups?.find(({ points }) => `${points}` === `${owner}`) : this.curves.points[owner];
     return curves?.[quantity] ?? [];
   }
 

@@ -1,0 +1,161 @@
+// The table of the study, and each video's paths over its arena. A row or a path leads to its video.
+
+import { stream } from "./api.js";
+import { $, counted, make } from "./dom.js";
+import { drawZone } from "./zones.js";
+
+const MOST_ROWS = 2000; // that are shown; the download has all
+const ARENA_PX = 360;
+const PATH_COLOUR = [255, 214, 92]; // of a single animal
+const BY_NAME = new Intl.Collator(undefined, { numeric: true });
+
+export class Summary {
+  // visit(session) shows a video
+  constructor(visit) {
+    this.visit = visit;
+    this.table = null; // the server's answer
+    this.figures = new Map(); // by their sessions
+    this.order = { heading: null, sign: 1 };
+    this.request = null;
+    $("summary-open").addEventListener("click", () => {
+      $("summary").showModal();
+      this.measure();
+    });
+    for (const id of ["summary-part", "summary-bin"]) $(id).addEventListener("change", () => this.measure());
+    $("summary-close").addEventListener("click", () => $("summary").close());
+    $("summary").addEventListener("close", () => $("summary").open || this.request.abort());
+    $("summary-save").addEventListener("click", () => this.save());
+    $("summary-positions").addEventListener("click", () => this.savePositions());
+  }
+
+  async measure() {
+    this.request?.abort();
+    this.request = new AbortController();
+    const { signal } = this.request;
+    this.figures.clear();
+    for (const id of ["summary-table", "summary-paths", "summary-notes"]) $(id).replaceChildren();
+    $("summary-save").disabled = $("summary-positions").disabled = true;
+    Object.assign($("summary-bar"), { hidden: false, value: 0 });
+    $("summary-status").textContent = "Measuring …";
+    const bin = $("summary-bin").value;
+    const choices = { part: $("summary-part").value || null, bin_s: bin ? Number(bin) : null };
+    try {
+      for await (const message of stream("api/workspace/summary", choices, signal)) this.take(message);
+    } catch (error) {
+      if (signal.aborted) return;
+      $("summary-status").textContent = "";
+      $("summary-notes").textContent = error.message;
+    }
+    $("summary-bar").hidden = true;
+  }
+
+  take(message) {
+    if (message.error) throw new Error(message.error);
+    if (message.rows) {
+      this.table = message;
+      $("summary-save").disabled = $("summary-positions").disabled = false;
+      $("summary-notes").replaceChildren(...message.notes.map((note) => make("p", {}, note)));
+      this.show();
+      return;
+    }
+    const { done, total, video } = message;
+    $("summary-bar").value = done / total;
+    $("summary-status").textContent = `Measured ${done} of ${counted(total, "video")}`;
+    if (!video) return;
+    this.figures.set(
+      video.session,
+      figureOf(video, () => this.open(video.session)),
+    );
+    const offered = new Set([...$("summary-part").options].map(({ value }) => value));
+    $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));
+  }
+
+  open(session) {
+    $("summary").close();
+    this.visit(session);
+  }
+
+  save() {
+    const href = URL.createObjectURL(new Blob([this.table.csv], { type: "text/csv" }));
+    make("a", { href, download: "summary.csv" }).click();
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  }
+
+  // The browser writes it straight to disk, since it can be larger than the page's memory.
+  savePositions() {
+    make("a", { href: this.table.positions, download: "positions.csv" }).click();
+  }
+
+  sortBy(heading) {
+    this.order = { heading, sign: this.order.heading === heading ? -this.order.sign : -1 };
+    this.show();
+    $("summary-table").querySelector("[aria-sort] button").focus();
+  }
+
+  show() {
+    const { columns, sessions } = this.table;
+    const rows = this.table.rows.map((cells, n) => ({ cells, session: sessions[n] }));
+    const sorted = columns.indexOf(this.order.heading);
+    if (sorted >= 0) rows.sort((one, other) => compare(one.cells[sorted], other.cells[sorted], this.order.sign));
+    const shown = [...columns.keys()].filter((n) => rows.some(({ cells }) => cells[n] !== ""));
+    const columnOf = (n) => rows.map(({ cells }) => cells[n]);
+    const decimals = columns.map((heading, n) => decimalsOf(heading, columnOf(n)));
+
+    const head = make("tr", {}, ...shown.map((n) => this.headingOf(columns[n], rows[0].cells[n])));
+    const lines = rows
+      .slice(0, MOST_ROWS)
+      .map(({ cells, session }) =>
+        make("tr", { press: () => this.open(session) }, ...shown.map((n) => cellOf(cells[n], decimals[n]))),
+      );
+    $("summary-table").replaceChildren(make("table", {}, make("thead", {}, head), make("tbody", {}, ...lines)));
+    $("summary-paths").replaceChildren(...new Set(rows.map(({ session }) => this.figures.get(session))));
+
+    const count = `${rows.length > MOST_ROWS ? `The first ${MOST_ROWS} of ` : ""}${counted(rows.length, "row")}`;
+    $("summary-status").textContent = `${count}. Click a heading to sort by it, and a row or a path to open its video.`;
+  }
+
+  headingOf(heading, example) {
+    const words = heading.replace(/_percent$/, " (%)").replace(/_([^_]+)_per_s$/, " ($1/s)");
+    const title = /^entries_/.test(heading) ? heading : words.replace(/_([^_ ]+)$/, " ($1)");
+    const button = make("button", { press: () => this.sortBy(heading) }, title.replaceAll("_", " "));
+    const cell = make("th", { scope: "col", className: typeof example === "string" ? "words" : "" }, button);
+    if (heading === this.order.heading) cell.ariaSort = this.order.sign > 0 ? "ascending" : "descending";
+    return cell;
+  }
+}
+
+// Empty cells come last in either order.
+function compare(one, other, sign) {
+  if (one === null || other === null) return (one === null) - (other === null);
+  return sign * (typeof one === "string" ? BY_NAME.compare(one, other) : one - other);
+}
+
+// A column's numbers all have the decimals that give its largest one three digits or more.
+function decimalsOf(heading, values) {
+  if (heading.endsWith("_percent")) return 1;
+  const numbers = values.filter(Number.isFinite);
+  if (numbers.every(Number.isInteger)) return 0;
+  const largest = numbers.reduce((one, other) => Math.max(one, other));
+  return Math.min(6, Math.max(1, 2 - Math.floor(Math.log10(largest))));
+}
+
+function cellOf(value, decimals) {
+  if (typeof value === "string") return make("td", { className: "words" }, value);
+  return make("td", {}, value?.toFixed(decimals) ?? "–");
+}
+
+function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, first, zones, paths }, press) {
+  const zoom = ARENA_PX / Math.max(height, width * aspect);
+  const canvas = make("canvas", { width: width * aspect * zoom, height: height * zoom });
+  const context = canvas.getContext("2d");
+  context.scale(zoom, zoom);
+  Object.assign(context, { lineWidth: 2 / zoom, lineJoin: "round", lineCap: "round" });
+  for (const { colour, line } of paths) {
+    context.strokeStyle = `rgb(${colour ?? PATH_COLOUR})`;
+    context.stroke(new Path2D(line));
+  }
+  context.resetTransform();
+  for (const zone of zones) drawZone(context, zone, (x, y) => ({ x: x * aspect * zoom, y: y * zoom }));
+  const arena = make("img", { loading: "lazy", alt: "", src: `api/sessions/${session}/arena?t=${first}` });
+  return make("button", { press, title: `Open ${name}` }, make("div", {}, arena, canvas), name);
+}

@@ -1,0 +1,155 @@
+"""The requests for the table of a study, its pictures and positions, and for sharing a camera's setup."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import asdict
+from http import HTTPStatus
+from math import isnan
+from secrets import token_urlsafe
+
+import cv2
+import numpy as np
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.routing import Route
+
+from retracker.demo.cameras import same_camera, share_setup, shared_settings
+from retracker.demo.corrections import waiting_points
+from retracker.demo.points import UserError, naming
+from retracker.demo.requests import Json, json_body, query_numbers
+from retracker.demo.study_table import StudyTable, Summary
+from retracker.demo.workspace import Workspace
+from retracker.media.labels.records import listed
+from retracker.media.setups import Setup
+from retracker.media.track_files import frame_numbers
+from retracker.media.video import read_frames
+from retracker.results.paths import runs_of
+from retracker.results.summary import AnimalPath, Recording
+from retracker.visualize.tracks import animal_colours
+
+ARENA_PX = 360  # the longer side of the image below a path
+
+
+class SummaryRoutes:
+    """Measures the result files of a workspace, as the command does."""
+
+    def __init__(self, workspace: Workspace) -> None:
+        self._workspace = workspace
+        # The latest table, under a key that no other site can guess: its positions are a plain download.
+        self._latest: dict[str, Summary] = {}
+        self.routes = [
+            Route("/api/workspace/summary", self.summary, methods=["POST"]),
+            Route("/api/workspace/summary/{key}/positions", self.positions),
+            Route("/api/sessions/{session}/arena", self.arena),
+            Route("/api/sessions/{session}/camera", self.camera, methods=["POST"]),
+        ]
+
+    async def summary(self, request: Request) -> Response:
+        """Answer with a line of JSON for each video, as progress, and then with one for the table."""
+        body = await json_body(request)
+        part = body.get("part")
+        bin_s = body.get("bin_s")
+        if not (isinstance(part, str | None) and isinstance(bin_s, int | float | None)):
+            raise UserError("expected the name of a part, and a number of seconds as bin_s")
+        try:
+            table = StudyTable(Setup(), part, bin_s)
+        except (ValueError, OverflowError) as error:
+            raise UserError(str(error)) from error
+        lines = (json.dumps(message, separators=(",", ":")) + "\n" for message in self._measure(table))
+        return StreamingResponse(lines, media_type="application/x-ndjson")
+
+    def _measure(self, table: StudyTable) -> Iterator[Json]:
+        sessions: list[str] = []  # of each row
+        try:
+            remarks = self._remarks_on_spreading()
+            videos = self._workspace.study_videos()
+            for done, (key, video) in enumerate(videos.items(), 1):
+                message: Json = {"done": done, "total": len(videos)}
+                with table.noting_failure(video.name):
+                    message["video"] = {"session": key} | _drawing(*table.add(video.name, video))
+                sessions += [key] * (table.num_rows - len(sessions))
+                yield message
+            summary = table.summary()
+        except (ValueError, OSError) as error:  # the answer has begun, so it is too late for a status
+            yield {"error": str(error)}
+            return
+        key = token_urlsafe(12)
+        self._latest = {key: summary}
+        yield {
+            "columns": list(summary.rows[0]),
+            "rows": [
+                [None if isinstance(cell, float) and isnan(cell) else cell for cell in row.values()]
+                for row in summary.rows
+            ],
+            "sessions": sessions,
+            "notes": summary.notes + remarks,
+            "csv": summary.text,
+            "positions": f"api/workspace/summary/{key}/positions",
+        }
+
+    def _remarks_on_spreading(self) -> list[str]:
+        names = [one.video.name for one in self._workspace.sessions if one.is_loaded and waiting_points(one)]
+        return (
+            [f"Corrections have yet to spread in {listed(names)}, so numbers may change a little."]
+            if names
+            else []
+        )
+
+    def positions(self, request: Request) -> Response:
+        summary = self._latest.get(request.path_params["key"])
+        if summary is None:
+            raise UserError("this table has been replaced: open it again", HTTPStatus.NOT_FOUND)
+        headers = {"content-disposition": 'attachment; filename="positions.csv"'}
+        return StreamingResponse(summary.positions_text(), headers=headers, media_type="text/csv")
+
+    def arena(self, request: Request) -> Response:
+        """Send a small frame without loading the video's work, which would push out that of others."""
+        video = self._workspace.sessions[request.path_params["session"]].video
+        with naming(video.path, video.name):
+            [frame] = read_frames(video.path, query_numbers(request, "t", 0)[:1])
+        image = cv2.cvtColor(frame.permute(1, 2, 0).numpy(), cv2.COLOR_RGB2BGR)
+        factor = min(1, ARENA_PX / max(image.shape))
+        image = cv2.resize(image, None, fx=factor, fy=factor, interpolation=cv2.INTER_AREA)
+        cached = {"cache-control": "private, max-age=3600, immutable"}
+        return Response(cv2.imencode(".jpg", image)[1].tobytes(), headers=cached, media_type="image/jpeg")
+
+    async def camera(self, request: Request) -> Response:
+        """Name the videos of this one's camera, and with ``apply`` give them its setup."""
+        session = self._workspace.sessions[request.path_params["session"]]
+        body = await json_body(request)
+        settings = await run_in_threadpool(shared_settings, session)
+        others = await run_in_threadpool(same_camera, self._workspace, session, str(body.get("named", "")))
+        if body.get("apply") is True:
+            whole = body.get("whole") is True
+            await run_in_threadpool(share_setup, self._workspace, session, others, whole=whole)
+        names = listed(one.video.name for one in others)
+        return JSONResponse({"count": len(others), "names": names, "settings": settings})
+
+
+def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
+    """Describe a video's paths and zones. The paths are in square pixels."""
+    size = recording.tracks.size or (ARENA_PX, ARENA_PX)
+    colours = animal_colours(list(followed))
+    return {
+        "name": recording.name,
+        "size": size,
+        "pixel_aspect": recording.scale.pixel_aspect,
+        "first": frame_numbers(recording.tracks)[recording.rows][0],
+        "parts": list(dict.fromkeys(part for parts in recording.animals.values() for part in parts)),
+        "zones": [asdict(zone) for zone in recording.setup.zones],
+        "paths": [
+            {"colour": colours.get(animal), "line": _svg_path(path, max(size) / ARENA_PX)}
+            for animal, path in followed.items()
+        ],
+    }
+
+
+def _svg_path(path: AnimalPath, tolerance_px: float) -> str:
+    """Leave out only the corners that would not show, since a brief jump is what people look for."""
+    xy = np.column_stack([path.places.real, path.places.imag]).astype(np.float32)
+    lines = []
+    for start, stop in runs_of(path.places):
+        corners = cv2.approxPolyDP(xy[start:stop], tolerance_px, closed=False)
+        lines.append("M" + " ".join(f"{value:.0f}" for value in corners.ravel().tolist()) + "h0")
+    return "".join(lines)

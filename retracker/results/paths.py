@@ -1,0 +1,136 @@
+"""The path of an animal: the centre of its body, how far that moves, and when it enters a zone.
+
+Places are complex numbers x + iy in square pixels, and NaN where they are not known.
+"""
+
+import numpy as np
+from jaxtyping import Bool, Complex, Float
+from scipy.signal import savgol_filter
+
+from retracker.results.animals import centres_of, lengths_of
+
+MAX_GAP_S = 1.0  # a longer gap is not bridged
+# A smaller move is jitter. After smoothing, one pixel of noise seldom reaches so far.
+LEAST_MOVE_PX = 3.0
+LEAST_MOVE_OF_BODY = 0.05  # a detector sees a scaled crop, so its noise grows with the body
+# Nearly exact tracks keep their small moves. This is over 20 deviations of white noise, as noise may drift.
+LEAST_MOVE_OF_ROUGHNESS = 4
+EXIT_MOVES = 2  # least moves from a zone's border: jitter reaches to both sides of a resting animal
+LEAST_WHOLE_SHARE = 0.05  # of the frames with an animal must show all the parts that make its centre
+ROUNDING_S = 1e-6
+
+Places = Complex[np.ndarray, " T"]
+Poses = Complex[np.ndarray, "T P"]
+
+
+def without_doubtful(
+    poses: Poses, is_doubtful: Bool[np.ndarray, "T P"], times: Float[np.ndarray, " T"]
+) -> Poses:
+    """Hide doubtful positions, except where that would leave a gap that cannot be bridged."""
+    sure = np.where(is_doubtful, np.nan, poses)
+    can_do_without = np.isfinite(bridged(centres_of(sure[:, None])[:, 0], times))
+    return np.where(can_do_without[:, None], sure, poses)
+
+
+def parts_seen_together(poses: Poses) -> Bool[np.ndarray, " P"]:
+    """Choose the parts that make the centre. The rarest are left out, until the others are seen together."""
+    is_seen = np.isfinite(poses)
+    is_chosen = np.ones(poses.shape[1], bool)
+    needed = LEAST_WHOLE_SHARE * is_seen.any(1).sum()
+    for rarest in is_seen.sum(0).argsort(kind="stable")[:-1]:
+        if is_seen[:, is_chosen].all(1).sum() >= needed:
+            break
+        is_chosen[rarest] = False
+    return is_chosen
+
+
+def body_centre(poses: Poses) -> Places:
+    """Find the mean of all parts, hidden ones included: that of the visible ones jumps when a part hides.
+
+    The body's shape is interpolated between the frames that show all of it, and laid onto the visible parts.
+    """
+    is_seen = np.isfinite(poses)
+    centre = poses.mean(1)
+    whole = np.flatnonzero(is_seen.all(1))
+    rows = np.flatnonzero(is_seen.any(1))
+    if len(whole) in (0, len(rows)):
+        return centre
+
+    # Each whole shape is turned onto the one before it, so that a turn does not shrink those between them.
+    shapes = poses[whole] - centre[whole, None]
+    turns = np.angle((shapes[1:] * shapes[:-1].conj()).sum(1))
+    shapes[1:] *= np.exp(-1j * turns.cumsum())[:, None]
+    shapes = np.stack([np.interp(rows, whole, part) for part in shapes.T], axis=1)
+
+    # This is a rigid fit by least squares. A single part has no heading, and takes that of nearby frames.
+    is_seen = is_seen[rows]
+    seen_mean = poses[rows].mean(1, where=is_seen)
+    shape_mean = shapes.mean(1, where=is_seen)
+    products = (poses[rows] - seen_mean[:, None]) * (shapes - shape_mean[:, None]).conj()
+    has_heading = is_seen.sum(1) > 1
+    headings = np.unwrap(np.angle(products.sum(1, where=is_seen)[has_heading]))
+    centre[rows] = seen_mean - shape_mean * np.exp(1j * np.interp(rows, rows[has_heading], headings))
+    return centre
+
+
+def least_move(poses: Poses, places: Places) -> float:
+    """Find the distance in pixels below which the moves of this path count as jitter."""
+    usual = max(LEAST_MOVE_PX, LEAST_MOVE_OF_BODY * float(np.median(lengths_of(poses))))
+    roughness = abs(np.diff(places, 3))  # a smooth motion has hardly any third difference
+    if np.isnan(roughness).all():
+        return usual
+    return min(usual, LEAST_MOVE_OF_ROUGHNESS * float(np.nanmean(roughness)))
+
+
+def bridged(places: Places, times: Float[np.ndarray, " T"]) -> Places:
+    """Fill each short gap with a straight line."""
+    known = np.flatnonzero(np.isfinite(places))
+    if len(known) < 2:
+        return places
+    gap_s = times[known[1:]] - times[known[:-1] + 1]
+    rows = known[0] + np.flatnonzero(np.repeat(gap_s <= MAX_GAP_S + ROUNDING_S, np.diff(known)))
+    filled = places.copy()
+    filled[rows] = np.interp(times[rows], times[known], places[known])
+    return filled
+
+
+def smoothed(places: Places, window: int) -> Places:
+    """Fit a parabola to so many frames around each one, but never across a gap. A mean would cut curves."""
+    fitted = places.copy()
+    for start, stop in runs_of(places):
+        length = min(window, (stop - start - 1) // 2 * 2 + 1)
+        if length > 3:
+            run = places[start:stop]
+            x, y = savgol_filter([run.real, run.imag], length, polyorder=2)
+            fitted[start:stop] = x + 1j * y
+    return fitted
+
+
+def moves(places: Places, least: float) -> Float[np.ndarray, " T"]:
+    """Measure the distance that each frame adds to the path.
+
+    A move counts once it leads ``least`` away from the place that counted last, or where the path ends.
+    """
+    lengths = np.zeros(len(places))
+    for start, stop in runs_of(places):
+        counted = complex(places[start])
+        for row, place in enumerate(places[start + 1 : stop].tolist(), start):
+            length = abs(place - counted)
+            if length >= least or row == stop - 2:
+                lengths[row] = length
+                counted = place
+    return lengths
+
+
+def runs_of(places: Places) -> list[list[int]]:
+    """Find the start and the stop of each run of known places."""
+    return np.flatnonzero(np.diff(np.isfinite(places), prepend=False, append=False)).reshape(-1, 2).tolist()
+
+
+def entries(from_zone: Float[np.ndarray, " T"], least: float) -> Bool[np.ndarray, " T"]:
+    """Mark the first frame in a zone, and each return to it after the animal was clearly outside."""
+    rows = np.flatnonzero((from_zone == 0) | (from_zone > EXIT_MOVES * least))
+    is_inside = from_zone[rows] == 0
+    is_entry = np.zeros(len(from_zone), bool)
+    is_entry[rows] = is_inside & np.diff(is_inside, prepend=False)
+    return is_entry
