@@ -1,6 +1,6 @@
 """The answers of a review that move no point. Each is one edit, and is kept in the points themselves."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 
@@ -8,7 +8,8 @@ import numpy as np
 
 from retracker.demo.points import Anchor, Kind, Point, Predicted, UserError
 from retracker.demo.session import Session, SessionClip
-from retracker.results.review import APPROVED, DISMISSED
+from retracker.detection.spreading import REACH
+from retracker.results.review import APPROVED, DISMISSED, UNSURE
 
 
 def approve(session: Session, t: int, parts: Iterable[Sequence[int]]) -> None:
@@ -24,14 +25,19 @@ def approve(session: Session, t: int, parts: Iterable[Sequence[int]]) -> None:
     session.edit(points=session.points | approved)
 
 
-def hide(session: Session, t: int, keys: Iterable[int]) -> None:
-    """Say that points cannot be seen in frame ``t``."""
+def hide(session: Session, t: int, keys: Iterable[int], stretches: Mapping[int, range] | None = None) -> None:
+    """Say that points cannot be seen in frame ``t``, nor near it in their doubtful ``stretches``."""
     session.clip.check_frame(t)
     hidden = {key: session.point(key).hidden_in(t) for key in keys}
     if any(point.kind is not session.points[key].kind for key, point in hidden.items()):
         raise UserError(
             "this is the point's only keyframe: place it in another frame first", HTTPStatus.CONFLICT
         )
+    for key, stretch in (stretches or {}).items():
+        if t in stretch and stretch != range(t, t + 1) and hidden[key].kind is not Kind.FIXED:
+            session.clip.check_frame(stretch[0])
+            session.clip.check_frame(stretch[-1])
+            hidden[key] = _dismissed(hidden[key], t, stretch)
     session.edit(points=session.points | hidden)
 
 
@@ -65,6 +71,26 @@ def _approved(point: Point, anchor: Anchor, stretch: range) -> Point:
     track["confidence"][t] = 1
     track["stale"][t] = not is_shown  # the tracker must not move what the user has called right
     return replace(labelled, track=track, origin=object())
+
+
+def _dismissed(point: Point, t: int, stretch: range) -> Point:
+    """Hide a point in the frames of its stretch around ``t`` in which it is lost or unsure.
+
+    Confident positions may be right, so the review asks about them. Only if that of frame ``t`` was one of
+    them, and has proved wrong, do ``REACH`` of them on each side go with it.
+    """
+    track = point.track.copy()
+    is_settled = track["confidence"] == np.float32(APPROVED)  # by a correction, since the question was asked
+    is_settled[[anchor.t for anchor in point.anchors]] = True
+    is_confident = track["visible"] & (track["confidence"] >= UNSURE)
+    reach = REACH if is_confident[t] else 0
+    frames = [t]
+    for side in (np.arange(t - 1, stretch.start - 1, -1), np.arange(t + 1, stretch.stop)):
+        is_reached = (is_confident[side].cumsum() <= reach) & (is_settled[side].cumsum() == 0)
+        frames += side[is_reached].tolist()
+    track["visible"][frames] = False
+    track["confidence"][frames] = DISMISSED
+    return replace(point, track=track, origin=object())
 
 
 def _position(point: Point, t: int, clip: SessionClip) -> Anchor:

@@ -81,7 +81,8 @@ def answer_right(session: Session, body: Json) -> None:
 
 
 def answer_hidden(session: Session, body: Json) -> None:
-    hide(session, integer(body, "t"), [key for key, _, _ in parts_of(body)])
+    stretches = {key: range(first, last + 1) for key, first, last in parts_of(body)}
+    hide(session, integer(body, "t"), stretches.keys(), stretches)
 
 
 def answer_touch(session: Session, body: Json) -> None:

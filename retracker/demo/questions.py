@@ -3,13 +3,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-import numpy as np
-import torch
-
 from retracker.demo.files import tracked_result
 from retracker.demo.points import Kind, Point
 from retracker.demo.session import Session
-from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult
 from retracker.results.review import DoubtfulStretch, doubtful_stretches
 
@@ -27,50 +23,25 @@ def open_questions(session: Session) -> list[Question]:
     return sorted(questions, key=lambda question: -sum(part.expected_errors for part in question))
 
 
-def share_unanswered(result: TrackResult, points: Mapping[int, Point]) -> float:
-    """Find the share of the positions of a ``tracked_result`` that are doubtful and have no answer."""
-    frames = np.asarray(frame_numbers(result))
-    stretches = [one for one in _open_stretches(result, points) if one.other is None]
-    starts = frames.searchsorted([one.first for one in stretches])
-    stops = frames.searchsorted([one.last for one in stretches], side="right")
-    return int((stops - starts).sum()) / max(1, result.visible.numel())
-
-
 def _open_stretches(result: TrackResult, points: Mapping[int, Point]) -> list[DoubtfulStretch]:
     keys = list(points)
     stretches = [
         replace(
             stretch, point=keys[stretch.point], other=None if stretch.other is None else keys[stretch.other]
         )
-        for stretch in doubtful_stretches(_before_hiding(result, list(points.values())))
+        for stretch in doubtful_stretches(result)
     ]
     checked = _checked_frames(list(points.values()))
-    return [one for one in stretches if not _is_answered(one, points, checked)]
+    return [one for one in stretches if not _is_checked_touch(one, points, checked)]
 
 
-def _before_hiding(result: TrackResult, points: Sequence[Point]) -> TrackResult:
-    """Restore what detected points had where the user hid them, so that this splits no stretch."""
-    visible, confidence = result.visible.clone(), result.confidence.clone()
-    frames = np.asarray(frame_numbers(result), int)
-    for n, point in enumerate(points):
-        if point.occluded and point.kind is Kind.DETECTED:
-            entries = point.track[frames]
-            for first, last in point.wrong:
-                entries["known"][(first <= frames) & (frames <= last)] = False
-            visible[:, n] = torch.from_numpy(entries["visible"] & entries["known"])
-            confidence[:, n] = torch.from_numpy(entries["confidence"] * entries["known"])
-    return replace(result, visible=visible, confidence=confidence)
-
-
-def _is_answered(
+def _is_checked_touch(
     stretch: DoubtfulStretch, points: Mapping[int, Point], checked: Mapping[str | None, set[int]]
 ) -> bool:
-    """Tell whether its point was called hidden in a stretch, or both animals of a touch were checked."""
-    point = points[stretch.point]
+    """Tell whether a stretch is a touch in which both animals were checked."""
     if stretch.other is None:
-        frames = set(point.occluded)
-    else:
-        frames = checked[point.individual] & checked[points[stretch.other].individual]
+        return False
+    frames = checked[points[stretch.point].individual] & checked[points[stretch.other].individual]
     return any(stretch.first <= t <= stretch.last for t in frames)
 
 

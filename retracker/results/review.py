@@ -213,8 +213,9 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     # A tracker starts from its keyframes. Those of a detector are answers, which must raise no doubt nearby.
     is_detected = result.queries is None and result.keyframes is not None
     starts = np.zeros_like(given) if is_detected else given
-    is_marked = confidence == np.where(visible, APPROVED, DISMISSED).astype(confidence.dtype)
-    is_settled = is_marked | (given & ~starts)
+    is_settled = (visible & (confidence == confidence.dtype.type(APPROVED))) | (given & ~starts)
+    # Doubt passes through these frames: that a point was hidden does not say where it came back.
+    is_dismissed = ~visible & (confidence == confidence.dtype.type(DISMISSED))
     is_exempt = given | is_settled | (~visible & ((confidence == 0) | _outside(result)))
     jumps = _jumps(result)
     lacks_speed = np.roll(starts, 1, axis=0)
@@ -238,7 +239,7 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
         begins |= causes[why]
 
     if are_stills(result):
-        return begins, causes
+        return begins & ~is_dismissed, causes
 
     # Doubt lingers in the direction of tracking: backward before a point's first keyframe.
     is_sure = ((confidence >= SURE) | (confidence == 0)) & ~begins
@@ -247,7 +248,7 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     if (is_early & begins).any():
         backward = _lingering(begins[::-1], is_sure[::-1], is_exempt[::-1])[::-1]
         is_doubtful = np.where(is_early, backward, is_doubtful)
-    return is_doubtful, causes
+    return is_doubtful & ~is_dismissed, causes
 
 
 def _lingering(

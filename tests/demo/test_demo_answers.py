@@ -13,8 +13,8 @@ from retracker.demo import corrections
 from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.corrections import spread_next
 from retracker.demo.curves import curves_json
-from retracker.demo.files import result_of, tracked_result
-from retracker.demo.questions import open_questions, share_unanswered
+from retracker.demo.files import result_of
+from retracker.demo.questions import open_questions
 from retracker.demo.review import open_tracks
 from retracker.demo.session import Session, open_clip
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
@@ -118,17 +118,53 @@ def test_right_leaves_nothing_of_a_clicked_point_to_track(opened, result):
     assert asked(session) == session.open_segments(backward=True) == []
 
 
-def test_the_doubtful_share_ends_with_the_last_question(opened, result):
-    session = opened(result)
-    assert share_unanswered(tracked_result(session), session.points) == 30 / (4 * T)
-    hide(session, 20, [1])
-    assert share_unanswered(tracked_result(session), session.points) == 0
+def hide_nose(session):
+    hide(session, 20, [1], {1: range(5, 35)})
 
 
-def test_hidden_answers_its_whole_question(opened, result):
+def test_hidden_on_a_confident_position_empties_the_frames_within_its_reach(opened, result):
+    result.confidence[6:35, 0] = 0.7
     session = opened(result)
-    hide(session, 20, [1])
+    hide_nose(session)
+    assert (~tracks_of(session).visible).nonzero().tolist() == [[t, 0] for t in range(12, 29)]
+
+
+def test_hidden_answers_a_gap_of_any_length_with_the_wrong_positions_in_it(opened, result):
+    result.visible[5:35, 0] = False
+    result.visible[30:33, 0] = True
+    result.tracks[30:33, 0, 0] += 30
+    session = opened(result)
+    hide_nose(session)
+    assert not tracks_of(session).visible[5:35, 0].any()
     assert asked(session) == []
+
+
+def test_hidden_leaves_confident_positions_doubtful_also_in_saved_tracks(opened, result):
+    result.confidence[29:35, 0] = 0.7  # doubtful only because of the frames before
+    session = opened(result)
+    hide_nose(session)
+    assert asked(opened(tracks_of(session))) == [[(1, 29, 34)]]
+
+
+def test_a_hidden_label_settles_its_gap_but_no_position(opened, result):
+    result.visible[5:30, 0] = False
+    session = opened(result)
+    session.toggle_hidden(1, 20)
+    assert asked(session) == [[(1, 30, 34)]]
+
+
+def test_hidden_ends_at_a_label(opened, result):
+    session = opened(result)
+    session.correct(1, 22, PLACES[0])
+    hide_nose(session)
+    assert tracks_of(session).visible[21:24, 0].tolist() == [False, True, True]
+
+
+def test_hidden_is_one_step_to_undo(opened, result):
+    session = opened(result)
+    hide_nose(session)
+    session.revert("undo")
+    assert tracks_of(session).visible.all()
 
 
 def test_a_touch_is_settled_without_a_label(opened, result):
@@ -230,10 +266,11 @@ def test_undoing_the_next_answer_keeps_a_correction_spreading(astray, tracker):
     assert torch.equal(tracks_of(astray).tracks, expected)
 
 
-@pytest.mark.parametrize("parts", [None, [], [1], [[1, 0]], [[1, 0, 2.5]], [[1, -1, 2]], [[1, 0, 10**12]]])
-def test_an_answer_with_invalid_parts_is_refused(page, parts):
+@pytest.mark.parametrize("parts", [None, [], [1], [[1, 0]], [[1, 0, 2.5]], [[1, -1, 2]], [[1, 0, 10**30]]])
+@pytest.mark.parametrize("answer", ["right", "hidden"])
+def test_an_answer_with_invalid_parts_is_refused(page, parts, answer):
     page.add(0, [20, 30])
-    page.ask("POST", "/review/right", 400, t=0, parts=parts)
+    page.ask("POST", f"/review/{answer}", 400, t=1, parts=parts)
 
 
 @pytest.mark.parametrize(
