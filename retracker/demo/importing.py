@@ -1,7 +1,7 @@
 """Finding the videos of a folder, and the names and labels of a project of DeepLabCut or SLEAP."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from math import isfinite
@@ -16,17 +16,16 @@ from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
 from retracker.demo.store import without_tracks
-from retracker.demo.workspace import UPLOADS
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import existing_file
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
-from retracker.media.labels.formats.project import project_file
+from retracker.media.labels.formats.project import UPLOADS, project_file
 from retracker.media.labels.images import frame_in
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.nearby import find_video
+from retracker.media.labels.nearby import find_image, find_video, image_file, is_packaged
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
@@ -45,6 +44,7 @@ class Contents(NamedTuple):
     animal_at: dict[tuple, str]  # by ``_place``, if the labels do not name their animals
     remarks: list[str]
     description: str = ""  # of a video's labels about which there is nothing more to say
+    images: Sequence[Label] = ()  # the labels of images whose video is absent
 
 
 def scheme_of(config: deeplabcut.Configuration) -> Scheme:
@@ -67,8 +67,8 @@ def contents_of(source: Path) -> Contents:
 
     labelled = dict.fromkeys(label.video for label in labels)
     found = {stored: find_video(stored, source) for stored in (*config.videos, *labelled)}
-    missing = [stored.name for stored, video in found.items() if video is None]
-    remarks = [f"videos that were not found are left out: {listed(missing)}"] if missing else []
+    images = _on_images([label for label in by_people if found[label.video] is None], source, animal_at)
+    remarks = _on_missing([stored.name for stored, video in found.items() if video is None], images)
     if remark := file.remark if file else config.remark:
         remarks.append(f"{source}: {remark}")
     remarks += file.unreadable.values() if file else ()
@@ -82,7 +82,7 @@ def contents_of(source: Path) -> Contents:
     placed: dict[Path | None, list[Label]] = {found[stored]: [] for stored in labelled}
     for label in placed_labels(labels):
         placed[found[label.video]].append(label)
-    return Contents(videos, placed, scheme, animal_at, remarks, description)
+    return Contents(videos, placed, scheme, animal_at, remarks, description, images)
 
 
 def import_labels(
@@ -135,6 +135,32 @@ def _check_size(labels: Labels, session: Session) -> None:
     if labels.size and labels.size != session.clip.size:
         sizes = f"{format_size(session.clip.size)}, but was labelled at {format_size(labels.size)}"
         raise ValueError(f"{session.video.name}: has {sizes}, so its labels are left out")
+
+
+def _on_images(labels: list[Label], source: Path, animal_at: dict[tuple, str]) -> list[Label]:
+    """Keep the labels whose images are there, with paths that can be read without the project."""
+    by_file = {(label.video, image_file(label)): label for label in labels}
+    files = {key: find_image(label, source) for key, label in by_file.items()}
+    located = []
+    for label in labels:
+        if (file := files[label.video, image_file(label)]) is None:
+            continue
+        named = label._replace(individual=animal_at.get(_place(label), label.individual or ""))
+        if is_packaged(label, source):
+            located.append(named._replace(video=label.video._replace(package=str(file.absolute()))))
+        else:
+            located.append(named._replace(image=str(file.absolute())))
+    return located
+
+
+def _on_missing(videos: list[str], images: list[Label]) -> list[str]:
+    """Say what becomes of the videos that were not found."""
+    with_images = {label.video.name for label in images}
+    fates = {
+        "are left out": [name for name in videos if name not in with_images],
+        "are learnt from their labelled images": [name for name in videos if name in with_images],
+    }
+    return [f"videos that were not found {fate}: {listed(names)}" for fate, names in fates.items() if names]
 
 
 def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:

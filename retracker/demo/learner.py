@@ -4,7 +4,7 @@ import importlib
 import os
 import shutil
 import traceback
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -14,11 +14,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import RLock
 from typing import Any
+from unicodedata import normalize
 
 from retracker.demo.files import file_stem
 from retracker.demo.labelling import points_of
 from retracker.demo.points import UserError, naming, point_names
-from retracker.demo.scheme import Scheme
+from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.detection.detector import Detector, read_detector, read_outline
 from retracker.detection.overview import Overview
@@ -48,6 +49,8 @@ class Learner:
         self.name = ""  # of its file
         self.content: bytes | None = None  # of that file, while the detector is as it was opened
         self.picture: Path | None = None  # of its report
+        self._images: Sequence[Label] = ()
+        self._num_images = 0
 
     @property
     def outline(self) -> Detector:
@@ -79,22 +82,38 @@ class Learner:
             self._take(detector, name, {}, None, path.read_bytes())
             self._unread = self.content if lazily else None
 
-    def start(self, sessions: Iterable[Session], scheme: Scheme, *, again: bool) -> None:
-        """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels."""
+    def set_images(self, labels: Sequence[Label]) -> None:
+        """Take a project's labels of images whose video is absent, to learn them with those of the videos."""
+        self._images = labels
+        self._num_images = len({(one.video, one.image or one.frame) for one in labels if one.has_position})
+
+    def start(
+        self,
+        sessions: Iterable[Session],
+        scheme: Scheme,
+        *,
+        again: bool,
+        renamed: Mapping[Role, Role] | None = None,
+    ) -> None:
+        """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels.
+
+        ``renamed`` says what the scheme calls the points of the project's images.
+        """
+        images = _in_scheme(self._images, scheme, renamed or {})
         # Before the lock: whoever holds that of a session may be waiting for the detector.
         own = {one.folder: labels_of(one, self._folder / one.folder.name, scheme) for one in sessions}
         with self._lock:
             self._check_idle()
             earlier = self.detector if again else None
             videos = [labels[0].video for labels in own.values() if labels]
-            if not videos:
+            if not (videos or images):
                 raise UserError("there are no labels: name the parts, and place them in about ten frames")
             still_open = {folder: labels for folder, labels in self._labels.items() if folder.exists()}
             labels = (still_open if again else {}) | own
             self._stopped, self._share, self._remarks = False, 0.0, []
             self.overview = None
             name = self.name if again else (videos[0].name if len(videos) == 1 else "detector") + SUFFIX
-            self._run = self._executor.submit(self._learn, labels, earlier, name)
+            self._run = self._executor.submit(self._learn, labels, images, earlier, name)
 
     def rename(self, parts: Mapping[str, str]) -> None:
         """Give parts of the detector new names, unless it has these already."""
@@ -128,6 +147,7 @@ class Learner:
             return {
                 "condition": condition,
                 "share": self._share,
+                "num_images": self._num_images,
                 "remarks": list(self._remarks),
                 "overview": self.overview
                 and {"lines": self.overview.lines, "run": self.overview.sheet.parent.name},
@@ -135,7 +155,7 @@ class Learner:
                 "detector": about and about | own,
             }
 
-    def _learn(self, labels: ByVideo, earlier: Detector | None, name: str) -> None:
+    def _learn(self, labels: ByVideo, images: list[Label], earlier: Detector | None, name: str) -> None:
         learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
         listener = learning.Listener(
             say=lambda remark: self._remarks.append(self._without_folders(remark)),
@@ -143,7 +163,7 @@ class Learner:
             progress=lambda share: setattr(self, "_share", share),
             stop=lambda: self._stopped,
         )
-        together = [label for own in labels.values() for label in own]
+        together = [label for own in labels.values() for label in own] + images
         try:
             # The user's scheme says which points are landmarks.
             overrides = [*learning.device_overrides(self._device), learning.landmarks_override([])]
@@ -186,6 +206,20 @@ class Learner:
         for folder in self._folder.iterdir():
             text = text.replace(f"{folder}{os.sep}", "")
         return text
+
+
+def _in_scheme(labels: Iterable[Label], scheme: Scheme, renamed: Mapping[Role, Role]) -> list[Label]:
+    """Give a project's labels the present names, and leave out points that the scheme lacks."""
+    names = scheme.points
+    kept = []
+    for label in labels:
+        animal, part = (
+            normalize("NFC", " ".join(name.split())) for name in (label.individual or "", label.part)
+        )
+        animal, part = renamed.get((animal, part), (animal, part))
+        if (animal, part) in names:
+            kept.append(label._replace(individual=animal, part=part, name=names[animal, part]))
+    return kept
 
 
 def _with_nets(outline: Detector, whole: Detector) -> Detector:

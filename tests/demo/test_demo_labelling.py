@@ -8,6 +8,7 @@ import tempfile
 import zipfile
 from contextlib import closing, contextmanager
 from pathlib import Path
+from queue import Queue
 from shutil import copyfile
 
 import pytest
@@ -421,6 +422,56 @@ def test_a_project_of_sleap_opens_with_its_animals(start, tmp_path, tracks):
         scheme, videos = overview(client)
     assert (len(scheme["animals"]), scheme["look_alike"]) == (2, tracks[0] is None)
     assert videos == {"walk.mp4": [{"t": 2, "answers": 4, "suggested": False}]}
+
+
+@pytest.fixture
+def learnt_frames(monkeypatch):
+    """Presses Learn, and returns the frames that training would begin with."""
+    given = Queue()
+
+    def learn_in(_folder, labels, *_):
+        given.put(labels)
+        raise InterruptedError
+
+    def press_learn(client):
+        key = client.get("/api/hello").json()["session"]
+        client.post(f"/api/sessions/{key}/learn", json={"all": True}).raise_for_status()
+        return read_labelled_frames([given.get(timeout=60)])
+
+    monkeypatch.setattr("retracker.learning.learn_in", learn_in)
+    return press_learn
+
+
+@pytest.fixture
+def partly_archived(tmp_path):
+    """A project with three labelled images, of which two have lost their video."""
+    deeplabcut(tmp_path, "day1", frames=(1, 3))
+    deeplabcut(tmp_path, "day2", frames=(2,), row=30)
+    (tmp_path / "videos/day1.mp4").unlink()
+    return tmp_path
+
+
+def test_labelled_images_are_learnt_without_their_video(start, partly_archived, learnt_frames):
+    with start(partly_archived) as client:
+        assert client.get("/api/detector").json()["num_images"] == 2
+        assert len(learnt_frames(client).frames) == 3
+
+
+def test_labelled_images_follow_a_renamed_part_after_a_restart(start, partly_archived, learnt_frames):
+    with start(partly_archived) as client:
+        set_scheme(client, parts=["snout", "tail"])
+    with start(partly_archived) as client:
+        labels = learnt_frames(client)
+    assert (labels.parts, len(labels.frames)) == (("snout",), 3)
+
+
+def test_the_images_in_a_package_of_sleap_are_learnt(start, tmp_path, learnt_frames):
+    instances = [(None, (5, 5), (9, 9)), (None, (25, 5), (29, 9))]
+    package = sleap_project(tmp_path / "a.pkg.slp", [(film(tmp_path / "walk.mp4"), 2, instances)], embed=True)
+    (tmp_path / "walk.mp4").rename(tmp_path / "other.mp4")
+    with start(package) as client:
+        [frame] = learnt_frames(client).frames
+    assert sorted(frame.points[:, 0, 0]) == [5, 25]
 
 
 def test_really_hidden_settles_a_gap_until_it_is_undone(page):
