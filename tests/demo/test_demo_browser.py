@@ -327,7 +327,7 @@ def test_a_parabola_is_fitted_beside_a_fixed_point_and_from_a_moving_origin(page
     wait(page, "#axes:has-text('Edit axes')")
     press(page, "f")
     click(page, 60, 20, 3)
-    wait(page, "#measures:has-text('#3 is fixed')", "#track:has-text('All tracked')")
+    wait(page, "#measures:has-text('#3 is fixed')", "#track:has-text('This video is tracked')")
     press(page, "Escape")
     page.select_option("#fit", "parabola")
     wait(page, "#fit-text:has-text('acceleration = -256.0')")  # 4 px a frame squared
@@ -563,7 +563,7 @@ def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
     wait(page, "#stretches:not(:has-text('ear'))")
     page.unroute("**/spread")
     page.reload()
-    wait(page, "#track:has-text('All tracked')")
+    wait(page, "#track:has-text('This video is tracked')")
     assert [len(point["anchors"]) for point in on_server(page)] == [1, 1, 0]
 
 
@@ -574,7 +574,7 @@ def test_a_download_waits_until_corrections_have_spread(page, tmp_path):
     wait(page, "#track:has-text('Spreading')")
     download(page, "csv", tmp_path)
     page.reload()
-    wait(page, "#track:has-text('All tracked')")
+    wait(page, "#track:has-text('This video is tracked')")
 
 
 @pytest.mark.usefixtures("questioned")
@@ -583,6 +583,91 @@ def test_an_answer_that_is_taken_back_is_asked_for_again(page):
     wait(page, '#stage[data-frame="5"]', "#review-count:text-is('1')")
     press(page, "Backspace")
     wait(page, '#stage[data-frame="1"]', "#review-count:text-is('2')", "#task:has-text('nose belongs')")
+
+
+@pytest.mark.usefixtures("questioned")
+def test_a_second_h_does_not_undo_the_last_answer(page):
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#task:has-text('tail belongs')")
+    press(page, "h")
+    wait(page, "#toast:has-text('No question is left')")
+    page.click("#rows tr:last-child .name")
+    press(page, "h", "u")
+    wait(page, "#toast:has-text('No question is left')")
+    assert on_server(page)[2]["occluded"] == [5]
+
+
+@pytest.mark.usefixtures("questioned")
+def test_the_last_questions_do_not_wait_for_a_correction_to_spread(page):
+    page.route("**/spread", lambda route: route.fulfill(json={}))
+    page.click("#stage")
+    for part in ("ear", "tail"):
+        wait(page, f"#task:has-text('{part} belongs')")
+        press(page, "y")
+    wait(page, "#task:has-text('nose belongs')", "#track:has-text('Spreading')")
+
+
+@pytest.fixture
+def two_to_review(page, clip, tmp_path):
+    """Each video has one question. The first is asked in cut.mp4, which is the more doubtful."""
+    for name, num_frames, unsure in (("street", 6, [2]), ("cut", 12, [3, 4, 5])):
+        if name == "cut":
+            load(page, clip.with_stem(name))
+        confidence = torch.full((num_frames, 1), 0.9)
+        confidence[unsure] = 0.4
+        tracks = torch.full((num_frames, 1, 2), 40.0)
+        result = TrackResult(tracks=tracks, visible=confidence > 0, confidence=confidence, names=("nose",))
+        result.save(tmp_path / f"{name}.npz")
+        page.set_input_files("#file", tmp_path / f"{name}.npz")
+        wait(page, "#review-count:text-is('1')")
+    wait(page, "#video-list li:has-text('25.0 % doubtful')")
+    press(page, "u")
+    wait(page, '#stage[data-frame="4"]', "#task:has-text('nose belongs')")
+
+
+def listed_videos(page):
+    return page.locator("#video-list .video span").all_inner_texts()
+
+
+@pytest.mark.usefixtures("two_to_review")
+def test_the_review_goes_on_to_the_next_video_and_back_with_backspace(page):
+    press(page, "h")
+    wait(page, "#clip-name:text-is('street.mp4')", '#stage[data-frame="2"]', "#task:has-text('nose belongs')")
+    press(page, "Backspace")
+    wait(page, "#clip-name:text-is('cut.mp4')", '#stage[data-frame="4"]', "#task:has-text('nose belongs')")
+    assert on_server(page)[0]["occluded"] == []
+
+
+@pytest.mark.usefixtures("two_to_review")
+def test_a_video_keeps_its_row_while_it_is_reviewed(page):
+    page.select_option("#video-order", "doubt")
+    page.select_option("#video-state", "doubtful")
+    press(page, "y")
+    wait(page, "#video-list li:has-text('reviewed')")
+    assert listed_videos(page) == ["cut.mp4", "street.mp4"]
+
+
+@pytest.mark.usefixtures("two_to_review")
+def test_the_review_keeps_to_the_videos_whose_name_was_typed(page):
+    page.fill("#video-name", "CUT")
+    press(page, "Enter", "y")
+    wait(page, "#toast:has-text('No question is left in the videos that the filter shows')")
+    assert listed_videos(page) == ["cut.mp4"]
+
+
+def test_the_header_counts_the_videos_and_continues_tracking(page, address):
+    study = page.request.get(f"{address}api/workspace").json()
+    [video] = study["videos"]
+    others = [video | {"session": state, "state": state} for state in ("done", "failed")]
+    study |= {"videos": [video, *others], "is_study": True, "num_started": 2}
+    learner = page.request.get(f"{address}api/detector").json()
+    learner["detector"] = {"name": "a.safetensors", "points": ["nose"], "num_frames": 9, "report": None}
+    for path in ("workspace", "workspace/detect*"):
+        page.route(f"**/api/{path}", lambda route: route.fulfill(json=study))
+    page.route("**/api/detector", lambda route: route.fulfill(json=learner))
+    wait(page, "#videos-tracked:text-is('1 of 3 tracked, 1 failed')")
+    page.click("#videos button:text-is('Continue')")
+    wait(page, "#toast:has-text('Tracking 2 videos')")
 
 
 @pytest.mark.usefixtures("questioned")

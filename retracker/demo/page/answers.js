@@ -4,16 +4,16 @@ import { own } from "./api.js";
 import { mayLoseKeyframes } from "./losses.js";
 
 export class Answers {
-  // Callbacks in `on`: view() gives { points, selected, t }; change(ask) makes an edit; select(id); next(); mend()
+  // Callbacks in `on`: view() gives { points, selected, t }; change(ask) makes an edit; select(id); next(); mend(); render()
   constructor(review, on) {
     this.review = review;
     this.on = on;
     this.edits = new Set(); // that the server has yet to confirm
-    this.isTurning = false; // a second key must not answer a question that is not shown yet
+    this.turning = null; // a promise of the next question: a key must not answer one that is not shown yet
   }
 
   get isBusy() {
-    return this.isTurning || this.edits.size > 0;
+    return this.turning !== null || this.edits.size > 0;
   }
 
   // Confirm the touch or the open parts of the question, or else the selected point.
@@ -38,12 +38,11 @@ export class Answers {
     return ids.length > 0 && this.send("right", ids, t);
   }
 
-  // Say that the selected point, or all open parts of the question, cannot be seen; or take that back.
+  // Say that the selected point, or all open parts of the question, cannot be seen.
   hidden({ all = false } = {}) {
     const { points, selected, t } = this.on.view();
     if (selected === null) return false;
-    const takeBack = () => own("POST", `/points/${selected}/hidden`, { t });
-    if (points.get(selected).occluded.has(t)) return this.on.change(takeBack);
+    if (points.get(selected).occluded.has(t) && !this.review.asks(selected)) return null;
     const ids = all && this.review.asks(selected) ? this.review.open : [selected];
     const hidden = ids.map((id) => points.get(id));
     return mayLoseKeyframes(hidden, t) && this.send("hidden", ids, t);
@@ -60,31 +59,36 @@ export class Answers {
 
   // Make the edit that answers for these points in frame t, or for a touch without any.
   async give(ids, t, ask) {
-    if (this.isTurning) return null;
+    if (this.turning) return null;
     const { review } = this;
     const { current: question, open } = review;
     const { points } = this.on.view();
     const edit = this.on.change(ask);
     this.edits.add(edit);
     // The next question does not wait for the server, unless the answer decides which it is.
-    const isEarly = review.upcoming.length > 0 && ids.every((id) => points.get(id).kind === "detected");
+    const isKnown = review.upcoming.length > 0 || open.some((id) => !ids.includes(id));
+    const isEarly = isKnown && ids.every((id) => points.get(id).kind === "detected");
     if (isEarly) await this.proceed(ids, t);
     const changed = await edit;
     this.edits.delete(edit);
+    this.on.mend();
     if (changed && !isEarly && question === review.current) await this.proceed(ids, t);
     if (!changed && isEarly && question && points === this.on.view().points) await review.visit(question, open);
-    this.on.mend();
     return changed;
   }
 
   async proceed(ids, t) {
     if (!this.review.answer(ids, t)) return;
-    this.isTurning = true;
-    try {
-      if (this.review.current) this.on.select(this.review.open[0]);
-      else await this.on.next();
-    } finally {
-      this.isTurning = false;
-    }
+    this.on.select(this.review.open[0] ?? null); // so that a key too many changes nothing
+    if (!this.review.current) await this.turn();
+  }
+
+  // Go to the next question.
+  turn() {
+    this.turning ??= this.on.next().finally(() => {
+      this.turning = null;
+      this.on.render();
+    });
+    return this.turning;
   }
 }

@@ -19,6 +19,7 @@ import { Stage } from "./stage.js";
 import { Steps } from "./steps.js";
 import { Strip } from "./strip.js";
 import { Table } from "./table.js";
+import { Tour } from "./tour.js";
 import { Tracking } from "./tracking.js";
 import { Videos } from "./videos.js";
 
@@ -38,6 +39,8 @@ let recorded = 0; // frames received; measured curves are stale when it changes
 let starting = false; // the request to track is on its way
 let pending = 0; // requests whose answers bring the page up to date; tracks of an hour take seconds
 let spreadAt = null; // the state of the work in which the server was last asked to spread corrections
+let isQuestionDue = false; // the review goes on when tracking ends
+let edited = []; // the video of each edit in this step, so that undoing can follow the review back
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
 
 const stage = new Stage($("stage"), {
@@ -80,15 +83,15 @@ const nudge = new Nudge({
   moved: () => render(),
   correct: moveTo,
   ended: ({ id, t }) => {
-    if (t === player.wanted && id === selected && points.get(id)?.placedFrames.has(t)) answers.proceed([id], t);
     mend();
+    if (t === player.wanted && id === selected && points.get(id)?.placedFrames.has(t)) answers.proceed([id], t);
   },
 });
 const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
   set: (first, last) => setSpan(first, last),
 });
-const measuring = new Measuring({ change, go, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
+const measuring = new Measuring({ change, go, visit: turnTo, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
 const review = new Review({
   visit: ask,
   renewed: () => {
@@ -103,6 +106,7 @@ const answers = new Answers(review, {
   select: (id) => select(id, { reveal: true }),
   next: nextQuestion,
   mend,
+  render: () => render(),
 });
 const tracking = new Tracking({
   found: (frames, activity) => {
@@ -113,7 +117,8 @@ const tracking = new Tracking({
   },
   ended: (progress) => {
     if (progress.condition === "failed") toast(progress.error, { bad: true });
-    review.want(progress.revision);
+    review.want(progress.revision, points);
+    isQuestionDue &&= progress.condition === "done";
     if (progress.num_frames !== clip.num_frames) reopen();
     else if (progress.revision > work.revision) catchUp().catch(complain);
     if (progress.cuts.length && progress.condition !== "failed") {
@@ -123,6 +128,11 @@ const tracking = new Tracking({
   },
 });
 const videos = new Videos({ visit: (key, t) => turnTo(key, t).catch(complain), close: (video) => close(video).catch(complain), toast, render: () => render() });
+const tour = new Tour(review, videos, {
+  renew: () => Promise.all(answers.edits).then(() => review.renew(work.revision, points)),
+  open: visit,
+  toast,
+});
 const labelling = new Labelling(videos, { change, visit: turnTo, catchUp, toast, render: () => render() });
 const detector = new Detector(videos, {
   change,
@@ -134,7 +144,10 @@ const detector = new Detector(videos, {
 const steps = new Steps((step) => {
   measuring.cancel();
   labelling.cancel();
+  tour.stop();
   review.current = null;
+  isQuestionDue = false;
+  edited = [];
   if (step === "label") selected = null;
   render();
   videos.refresh().catch(complain);
@@ -176,12 +189,14 @@ function chooseStep() {
 }
 
 function show(state, t = 0) {
+  if (clip) spread(); // which goes on in the video that is left
   use(state.session);
   player.pause();
   player.open(state.num_frames, state.fps, state.times);
   measuring.cancel();
   measuring.motion.clear();
-  review.clear();
+  review.begin(state.session);
+  isQuestionDue = false;
   tracking.stop();
   [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, t];
   history.replaceState(null, "", `#${state.session}`);
@@ -215,6 +230,7 @@ async function visit(key, t = 0) {
 
 // Show a whole frame of any open video.
 async function turnTo(key, t) {
+  tour.stop();
   if (nudge.held) await nudge.end();
   if (key !== clip.session) return visit(key, t);
   if (t === undefined || t === player.wanted) return undefined;
@@ -223,8 +239,8 @@ async function turnTo(key, t) {
 }
 
 async function close({ session, name, has_points: hasPoints }) {
-  const hint = "A video that stays in the folder is listed again at the next start, without your work on it.";
-  if (hasPoints && !confirm(`Close ${name}, and lose its labels and tracks? ${hint}`)) return;
+  const hint = "A video that stays in the folder is listed again at the next start, with your work on it; an uploaded one is deleted.";
+  if (hasPoints && !confirm(`Close ${name}? ${hint}`)) return;
   if (session === clip.session) await visit(videos.list.find((video) => video.session !== session).session);
   await call("DELETE", `api/sessions/${session}?discard=1`);
   await videos.refresh();
@@ -278,7 +294,7 @@ function slowDown(steps) {
 
 // ---- points
 
-async function change(ask) {
+async function change(ask, { isUndo = false } = {}) {
   if (tracking.active) {
     toast("Cancel tracking before you change points");
     return null;
@@ -286,6 +302,7 @@ async function change(ask) {
   try {
     const { session } = clip;
     const reply = await counted(ask());
+    if (!isUndo) edited.push(session);
     if (session !== clip.session) return null;
     if (reply.since !== work.revision) { // another tab was quicker, or a correction has spread
       await catchUp();
@@ -387,19 +404,26 @@ async function ask(question) {
 }
 
 function fetchUpcoming() {
-  if (steps.current === "review") for (const { best_frame: t } of review.upcoming) player.frames.get(t).catch(() => {});
+  if (steps.current !== "review") return;
+  for (const { best_frame: t } of review.upcoming) player.frames.get(t).catch(() => {});
+  if (review.current && review.upcoming.length < 2) tour.prepare();
 }
 
+// Tracking a clicked point again may change the whole list, so the next question follows it.
 async function nextQuestion() {
-  if (awaitsTracking()) return; // which may change the whole list
-  if (!review.upcoming.length) review.want(work.revision, points);
-  if (!(await review.step(1))) toast(review.count ? "U goes through the questions that are left" : "No question is left in this video");
+  isQuestionDue = starting || tracking.active;
+  if (!isQuestionDue) await tour.next().catch(complain);
 }
 
+// In a review, the last answer may lie in the video before.
 async function undo() {
   await Promise.all(answers.edits);
+  await answers.turning;
   toast(""); // it spoke of what is taken back
-  if ((await change(() => own("POST", "/undo"))) && steps.current === "review") review.reopen(points);
+  const isReview = steps.current === "review";
+  const session = edited.pop();
+  if (isReview && session && session !== clip.session) await turnTo(session);
+  if ((await change(() => own("POST", "/undo"), { isUndo: true })) && isReview) review.reopen(points);
 }
 
 async function exchange() {
@@ -443,13 +467,12 @@ function step(event, key) {
   return go(player.wanted + (key === "ArrowLeft" ? -length : length));
 }
 
-async function seekDoubtful(direction) {
+function seekDoubtful(direction) {
   steps.go("review");
-  if (starting || tracking.active) toast("The list is renewed when tracking ends");
-  else if (await review.step(direction)) $("toast").textContent = "";
-  else if (!review.count) toast("There is no doubtful interval");
-  else if (direction > 0 && points.areSpreading) toast("The other questions wait until your corrections have spread");
-  else toast(direction > 0 ? "You have looked at all listed intervals: U begins again" : "This is the top of the list");
+  toast(starting || tracking.active ? "The next question follows when tracking ends" : "");
+  if (direction > 0) answers.turn();
+  else if (review.previous) review.visit(review.previous);
+  else toast("This is the top of the list");
 }
 
 function select(id, { reveal = false } = {}) {
@@ -514,6 +537,7 @@ function render(picture) {
   if (clip && !tracking.active && !starting && !answers.isBusy && !isLabelling()) {
     review.want(work.revision, points);
     spread();
+    if (isQuestionDue && !pending) answers.turn();
   }
   review.show(points, tracking.active);
   detector.show(tracking.active);
@@ -529,13 +553,14 @@ function render(picture) {
   const isQueued = videos.isStudy && videos.busy.some((video) => video.session === clip?.session) && !list.some((point) => point.hasTrack);
   $("track").textContent = isQueued ? "Waiting for its tracks …" : tally ? trackWords(tally) : "Track";
   $("track").disabled = isQueued || !tally?.open;
+  $("track").classList.toggle("primary", !points.areSpreading || awaitsTracking()); // spreading needs no press
   $("track").hidden = tracking.active;
   $("cancel").hidden = !tracking.active;
   for (const id of ["grid", "backward", "check"]) $(id).disabled = !clip || tracking.active;
-  $("undo").disabled = !work.undo || tracking.active;
+  $("undo").disabled = !(work.undo || (steps.current === "review" && edited.length)) || tracking.active;
   $("redo").disabled = !work.redo || tracking.active;
   $("clear").disabled = !list.length || tracking.active;
-  $("doubt").disabled = !list.some((point) => point.count > 1);
+  $("doubt").disabled = !list.some((point) => point.count > 1) && !tour.ahead.length;
   $("threshold").hidden = !["deeplabcut", "h5"].includes($("kind").value);
   $("min-confidence-value").textContent = $("min-confidence").valueAsNumber.toFixed(2);
   $("occluded").disabled = tracking.active || !points.get(selected)?.known(shown);
@@ -553,7 +578,7 @@ function trackWords({ open, lost, gaps }) {
   if (open && points.areSpreading && !awaitsTracking()) return "Spreading corrections …";
   if (open) return `Track ${some(open)}`;
   if (lost) return `Tracked, ${some(lost)} lost at the end`;
-  return gaps ? `Tracked, ${some(gaps)} with gaps` : "All tracked";
+  return gaps ? `Tracked, ${some(gaps)} with gaps` : "This video is tracked";
 }
 
 // The hint over the frame: what to do next.
@@ -563,6 +588,7 @@ function task() {
   if (nudge.held) return [`Arrows move ${nudge.held.title} by 1 px, with Shift 10, with Alt 0.1. Enter ends`];
   if (review.current && !tracking.active) return [review.task(points, selected, shown)];
   if (steps.current === "review" && review.count && !tracking.active && !answers.isBusy) return [`Press U for the ${review.visited.size ? "next" : "most"} doubtful interval`];
+  if (steps.current === "review" && tour.ahead.length && !tracking.active && !answers.isBusy) return ["Press U for the next video with a question"];
   if (clip && steps.current === "track" && !points.map.size && !measuring.ruler.ends) return ["Click what you want to track"];
   return [];
 }
@@ -603,7 +629,7 @@ const KEYS = [
     [["s"], "play more slowly; with Shift faster", (event) => slowDown(event.shiftKey ? -1 : 1)],
     [["ArrowLeft", "ArrowRight"], "a frame back or on; with Shift ten", step],
     [["Home", "End"], "first or last frame", (_, key) => go(key === "Home" ? 0 : clip.num_frames)],
-    [["u"], "next doubtful interval; with Shift the one before", (event) => !isLabelling() && seekDoubtful(event.shiftKey ? -1 : 1)],
+    [["u"], "next doubtful interval, also in the next video; with Shift the one before", (event) => !isLabelling() && seekDoubtful(event.shiftKey ? -1 : 1)],
     [["i", "o"], "first or last frame to track: this one", (_, key) => !isLabelling() && setSpan(...(key === "i" ? [shown, Math.max(shown, work.span[1])] : [Math.min(shown, work.span[0]), shown]))],
     [["+", "-", "0"], "zoom in, out, fit", (_, key) => (key === "0" ? stage.fit() : stage.zoomBy(key === "+" ? 1.5 : 1 / 1.5))],
   ]],
@@ -651,7 +677,7 @@ const clicks = {
   forth: () => go(player.wanted + 1),
   play: () => player.toggle(),
   grid: () => change(() => own("POST", "/points", { t: shown, grid: Number($("grid-size").value) })),
-  undo,
+  undo: () => undo().catch(complain),
   redo: () => change(() => own("POST", "/redo")),
   clear: () => mayLose(points.list, "Remove all points?") && change(() => own("DELETE", "/points")),
   track: startTracking,
@@ -674,7 +700,7 @@ const clicks = {
 };
 for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
 for (const id of ["hidden", "backward", "quantity", "plot-large", "kind"]) $(id).addEventListener("change", () => render());
-for (const id of ["quantity", "against", "fit", "speed", "exchange-one", "exchange-other"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
+for (const id of ["quantity", "against", "fit", "speed", "exchange-one", "exchange-other", "video-state", "video-order"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
 $("speed").addEventListener("change", () => slowDown(0));
 $("trail").addEventListener("input", () => {
   isTrailChosen = true;

@@ -2,8 +2,9 @@
 
 import { call, downloadDetector, own, send } from "./api.js";
 import { $, counted, make, renew } from "./dom.js";
+import { isTracked } from "./filter.js";
 
-const REPLACED = ["outdated", "in_app", "checking"]; // states of videos whose finished tracks may change
+const REPLACED = ["outdated", "checking"]; // states of videos whose finished tracks may change
 const pixels = (value) => (value === null ? "–" : value.toFixed(1));
 
 export class Detector {
@@ -22,6 +23,7 @@ export class Detector {
       "detector-save": downloadDetector,
       "detector-report": () => this.showReport(),
       "apply-all": () => this.track(videos.list, ""),
+      "continue-all": () => this.track(videos.list, ""),
       "cancel-all": () => videos.change("POST", "cancel"),
     };
     for (const [id, act] of Object.entries(clicks)) {
@@ -98,19 +100,24 @@ export class Detector {
   }
 
   show(locked) {
-    const { condition, share, remarks, detector } = this.state;
+    const { condition, share, remarks, detector, num_images: numImages = 0 } = this.state;
     const { list, busy } = this.videos;
     const labelled = list.filter((video) => video.num_labelled);
-    const numFrames = labelled.reduce((sum, video) => sum + video.num_labelled, 0);
-    $("labels").textContent = numFrames
-      ? `You have labelled or corrected ${counted(numFrames, "frame")} of ${counted(labelled.length, "video")}. Learning them takes some minutes.`
-      : "Label about ten frames first, or open a detector.";
+    const numOwn = labelled.reduce((sum, video) => sum + video.num_labelled, 0);
+    const numFrames = numOwn + numImages;
+    $("labels").textContent = [
+      numOwn && `You have labelled or corrected ${counted(numOwn, "frame")} of ${counted(labelled.length, "video")}.`,
+      numImages && `The project has ${counted(numImages, "labelled image")} without a video.`,
+      numFrames ? "Learning them takes some minutes." : "Label about ten frames first, or open a detector.",
+    ].filter(Boolean).join(" ");
     $("learn").hidden = this.learning;
     $("learn").textContent = detector ? "Start afresh" : "Learn";
     $("learn").classList.toggle("primary", !detector);
     $("learn-again").hidden = this.learning || !detector;
     $("review-learn").hidden = !detector;
     $("step-learn").classList.toggle("busy", this.learning);
+    $("continue-all").hidden = !detector || busy.length > 0 || list.every(isTracked);
+    $("continue-all").textContent = list.every(({ state }) => state === "untracked") ? "Track all" : "Continue";
     $("cancel-all").hidden = !busy.length;
     $("learn-stop").hidden = $("learn-bar").hidden = !this.learning;
     $("learn-stop").disabled = condition === "stopping";

@@ -65,6 +65,11 @@ export class Point {
     return (this.flags[t] & VISIBLE) !== 0 && !this.isWrong(t) && !this.occluded.has(t);
   }
 
+  // Whether it has a label in frame t that has yet to spread to the frames around it.
+  spreadsFrom(t) {
+    return this.kind === "detected" && (this.flags[t] & STALE) !== 0;
+  }
+
   isWrong(t) {
     return this.wrong.some(([first, last]) => first <= t && t <= last);
   }

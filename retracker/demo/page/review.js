@@ -1,63 +1,90 @@
 // The ranked list of questions, and the one that is asked. Each is a doubtful stretch with its `parts`: [id, first, last].
 
 import { own } from "./api.js";
-import { $, renew } from "./dom.js";
+import { $, make, renew } from "./dom.js";
 
 const MENUS = ["exchange-one", "exchange-other"];
 const AHEAD = 2; // questions whose frames are fetched before they are asked
 const keyOf = ({ point, other, first, last }) => `${point} ${other} ${first} ${last}`;
-const framesOf = ({ first, last }) => (first === last ? `${first}` : `${first} – ${last}`);
+const framesOf = ({ first, last }) => (first === last ? `at frame ${first}` : `in frames ${first} – ${last}`);
+const VERBS = { // for the causes that cannot follow a name as they are
+  "hidden or lost": "is hidden or lost",
+  "low confidence": "is uncertain",
+  "on another point": "is on another point",
+  "keyframes contradict each other": "has contradicting keyframes",
+  "animals touch": "touch",
+};
 
 export class Review {
   // Callbacks in `on`: visit(stretch), renewed(), failed(error)
   constructor(on) {
     this.on = on;
-    this.clear();
+    this.answered = []; // { session, stretch, open, ids, t } of each answer in any video, for taking it back
+    this.begin(null);
     $("stretches").addEventListener("click", (event) => {
       const row = event.target.closest("li");
       if (row) this.visit(this.stretches[row.dataset.rank]);
     });
   }
 
-  clear() {
-    Object.assign(this, { stretches: [], count: 0, revision: -1, wanted: -1, request: null, drawn: null });
+  begin(session) {
+    Object.assign(this, { session, stretches: [], count: 0, revision: -1, wanted: -1, request: null, drawn: null });
     this.current = null; // the stretch that was gone to, until the user turns to something else
     this.open = []; // the ids of its parts that have no answer yet
-    this.answered = []; // { stretch, open, ids, t } of each answer, for taking it back
-    this.recent = []; // the parts of answers whose whole effect the list may not show yet
+    this.recent = []; // the parts of answers that are later than the list
     this.visited = new Set();
   }
 
   // Ask for the list, unless it is that of this revision or a later one.
-  async want(revision, { areSpreading = false } = {}) {
+  async want(revision, points) {
     const asked = (this.wanted = Math.max(this.wanted, revision));
     if (this.request || asked <= this.revision) return;
-    const numFinished = areSpreading ? 0 : this.recent.length;
+    const numFinished = this.recent.length;
     const request = (this.request = own("GET", "/review").catch((error) => this.on.failed(error)));
     const reply = await request;
     if (this.request !== request) return; // another video was opened meanwhile
     Object.assign(this, { request: null, revision: reply?.revision ?? asked, stretches: reply?.stretches ?? [], count: reply?.count ?? 0 });
     this.recent.splice(0, numFinished);
+    const isBesideCorrection = ([id, first, last]) => [first - 1, last + 1].some((t) => points.get(id)?.spreadsFrom(t));
+    for (const one of this.stretches) {
+      const due = one.parts.filter((part) => !isBesideCorrection(part));
+      if (due.length) one.due = due; // the other parts are asked for later, if the correction leaves them
+      one.maySettle = !one.other && !due.length;
+    }
     this.on.renewed();
   }
 
-  // Go to the worst stretch that has not been looked at, or with -1 up the list. Returns whether there is one.
-  async step(direction) {
-    while (this.request && !this.upcoming.length) await this.request;
-    const rank = this.stretches.findIndex((one) => this.isCurrent(one));
-    const stretch = direction > 0 ? this.upcoming[0] : this.stretches[rank - 1];
+  // As `want`, but return only when the list is there.
+  async renew(revision, points) {
+    const { session } = this;
+    while (this.request) await this.request;
+    if (session === this.session) await this.want(revision, points);
+  }
+
+  // The worst questions that have not been looked at, without those that an answer may have settled.
+  get upcoming() {
+    const isAnswered = ([id, first, last]) => this.recent.some(([other, from, to]) => id === other && first <= to && from <= last);
+    return this.unvisited.filter((one) => one.other || !(one.maySettle || one.parts.some(isAnswered))).slice(0, AHEAD);
+  }
+
+  get unvisited() {
+    return this.stretches.filter((one) => !this.visited.has(keyOf(one)));
+  }
+
+  // Go to any question that is left, and begin again if all were skipped. Returns whether there is one.
+  async visitPostponed() {
+    if (!this.unvisited.length) this.visited.clear();
+    const [stretch] = this.unvisited;
     if (stretch) await this.visit(stretch);
-    else if (direction > 0) this.visited.clear();
     return Boolean(stretch);
   }
 
-  // What is left of an answered question waits until the answer has spread.
-  get upcoming() {
-    const waits = ([id, first, last]) => this.recent.some(([other, from, to]) => id === other && first <= to && from <= last);
-    return this.stretches.filter((one) => !this.visited.has(keyOf(one)) && (one.other || !one.parts.some(waits))).slice(0, AHEAD);
+  // The question above the one that is asked.
+  get previous() {
+    return this.stretches[this.stretches.findIndex((one) => this.isCurrent(one)) - 1];
   }
 
-  async visit(stretch, open = stretch.other ? [] : stretch.parts.map(([id]) => id)) {
+  async visit(stretch, open = stretch.other ? [] : (stretch.due ?? stretch.parts).map(([id]) => id)) {
     this.current = stretch;
     this.open = open;
     this.visited.add(keyOf(stretch));
@@ -69,7 +96,7 @@ export class Review {
   answer(ids, t) {
     const { current: stretch, open } = this;
     if (!stretch || (stretch.other ? ids.length : !ids.some((id) => open.includes(id)))) return false;
-    this.answered.push({ stretch, open, ids, t });
+    this.answered.push({ session: this.session, stretch, open, ids, t });
     this.recent.push(...stretch.parts.filter(([id]) => ids.includes(id)));
     this.open = open.filter((id) => !ids.includes(id));
     if (!this.open.length) this.current = null;
@@ -78,7 +105,7 @@ export class Review {
 
   // Ask the last question again if its answer was undone.
   reopen(points) {
-    if (!this.answered.length) return;
+    if (this.answered.at(-1)?.session !== this.session) return;
     const { stretch, open, ids, t } = this.answered.at(-1);
     const concerned = stretch.other ? points.list : ids.map((id) => points.get(id));
     if (concerned.some((point) => !point || point.anchored(t) || point.occluded.has(t))) return;
@@ -147,19 +174,20 @@ export class Review {
   }
 }
 
-function titleOf({ point, other, parts }, points) {
-  if (other) return [point, other].map((id) => points.get(id)?.individual).join(" and ");
-  return (parts.length > 1 ? `${parts.length}: ` : "") + parts.map(([id]) => points.get(id)?.title).join(", ");
+function sentenceOf(stretch, points) {
+  const { point, other, why } = stretch;
+  const subject = other ? [point, other].map((id) => points.get(id)?.individual).join(" and ") : points.get(point)?.title;
+  return `${subject} ${VERBS[why] ?? why} `;
 }
 
 function makeRow(stretch, rank, points) {
   const row = $("stretch-row").content.firstElementChild.cloneNode(true);
-  const [swatch, name, frames, why] = row.firstElementChild.children;
+  const [swatch, sentence, more] = row.firstElementChild.children;
   row.dataset.rank = rank;
   swatch.style.background = points.get(stretch.point)?.colour();
-  name.textContent = titleOf(stretch, points);
-  frames.textContent = framesOf(stretch);
-  why.textContent = stretch.why;
-  row.title = `${name.textContent}, frames ${framesOf(stretch)}: ${stretch.why}`;
+  const others = stretch.parts.slice(1).map(([id]) => points.get(id)?.title);
+  sentence.append(sentenceOf(stretch, points), make("span", { className: "frames" }, framesOf(stretch)));
+  more.textContent = others.length ? `+${others.length}` : "";
+  row.title = others.length ? `Also doubtful: ${others.join(", ")}` : "";
   return row;
 }

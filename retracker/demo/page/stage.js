@@ -242,6 +242,7 @@ export class Stage {
     context.clip();
     const { ends, axes, angles, picked, tilt, t } = this.look;
     const placed = (points) => points.map((point) => this.toCanvas({ x: point.x[t], y: point.y[t] }));
+    this.look.drawZones?.(context, (x, y) => this.toCanvas({ x, y }), this.pointer);
     if (axes) drawAxes(context, this.toCanvas({ x: axes.origin[0], y: axes.origin[1] }), axes, w + h);
     for (const { points, degrees } of angles ?? []) drawAngle(context, placed(points), degrees, tilt);
     if (picked && this.pointer) drawArms(context, [...placed(picked.filter((point) => point.known(t))), this.toCanvas(this.pointer)]);

@@ -1,18 +1,16 @@
 // The list of open videos with their labelled frames, and the scheme that they share.
 
-import { call, downloadLabels, own } from "./api.js";
+import { call, downloadLabels } from "./api.js";
 import { $, counted, make, renew } from "./dom.js";
+import { Filter, hasFailed, isBusy, isTracked } from "./filter.js";
 
-const isBusy = ({ condition }) => condition === "waiting" || condition === "running";
 const GONE = "The app has ended, or its server does not answer, so further changes are not saved. Start it again, and reload this page.";
 const CLOSED = "This video was closed, or the app was started again: reload this page.";
 const STATES = {
   untracked: "not tracked",
   partly: "partly tracked",
   done: "tracked",
-  corrected: "tracked, corrected since",
-  outdated: "tracked by an earlier detector",
-  in_app: "tracked, without a result file",
+  outdated: "outdated",
   checking: "checking",
 };
 
@@ -28,12 +26,11 @@ export class Videos {
     this.secondsLeft = null;
     this.session = undefined; // of the video that is shown
     const complain = (error) => on.toast(error.message, { bad: true });
-    $("video-order").addEventListener("change", () => {
-      $("video-order").blur();
+    this.shown = []; // those that the filter lets through, in the order of their rows
+    this.filter = new Filter(() => {
       on.render();
       $("video-list").scrollTop = 0;
     });
-    $("camera").addEventListener("click", () => this.shareScale().catch(complain));
     $("download-labels").addEventListener("click", () => downloadLabels().catch(complain));
   }
 
@@ -61,17 +58,6 @@ export class Videos {
     return reply;
   }
 
-  async shareScale() {
-    const named = prompt("Which videos are of this camera? Type a part of their name or folder, or nothing for all of this frame size.", "");
-    if (named === null) return;
-    const { count, names, settings } = await own("POST", "/camera", { named });
-    if (!count) throw new Error("No other video has such a name and this frame size");
-    const what = settings.join(" and the ");
-    if (!confirm(`Use the ${what} of this video for ${counted(count, "other video")} (${names}), in place of their own?`)) return;
-    await own("POST", "/camera", { named, apply: true });
-    this.on.toast(`Copied the ${what} to ${counted(count, "other video")}`);
-  }
-
   get busy() {
     return this.list.filter(isBusy);
   }
@@ -86,24 +72,26 @@ export class Videos {
   }
 
   show(session, t, withFrames) {
-    const { autosave, busy } = this;
-    const list = [...this.list];
-    if ($("video-order").value === "doubt") list.sort((one, other) => (other.doubtful ?? -1) - (one.doubtful ?? -1));
+    const { autosave, busy, list } = this;
+    this.shown = this.filter.choose(list);
     this.session = session;
     const isBegun = list.some((video) => video.state !== "untracked");
-    $("video-order").hidden = list.length < 2 || !isBegun;
+    $("video-name").hidden = list.length < 2;
+    $("video-state").hidden = $("video-order").hidden = list.length < 2 || !isBegun;
+    $("videos-tracked").textContent = trackedWords(list);
+    $("no-videos").hidden = this.shown.length > 0;
     $("camera-row").hidden = list.length < 2;
     $("batch-pace").hidden = !busy.length;
     $("batch-pace").textContent = `${counted(busy.length, "video")} to track${this.secondsLeft ? `: about ${duration(this.secondsLeft)}` : ""}`;
     $("videos").hidden = !this.isStudy && !withFrames;
-    $("videos-count").textContent = list.length;
+    $("videos-count").textContent = this.shown.length < list.length ? `${this.shown.length} of ${list.length}` : list.length;
     $("autosave").textContent = autosave ? savingWords(autosave) : "";
     $("autosave").classList.toggle("bad", Boolean(autosave?.error));
     const warning = list.find((video) => video.session === session)?.warning ?? "";
     renew($("video-warning"), warning, () => (warning ? [warning] : []));
 
-    renew($("video-list"), list.map((video) => video.session), () => list.map(() => make("li")));
-    list.forEach((video, n) => {
+    renew($("video-list"), this.shown.map((video) => video.session), () => this.shown.map(() => make("li")));
+    this.shown.forEach((video, n) => {
       const row = $("video-list").children[n];
       const isOpen = video.session === session;
       const frames = withFrames ? video.frames.map((frame) => ({ ...frame, done: this.isDone(frame), current: isOpen && frame.t === t })) : [];
@@ -121,9 +109,10 @@ export class Videos {
       ariaCurrent: String(current),
       press: () => this.on.visit(session, t),
     }, t));
-    const status = make("small", { className: warning && !isBusy(video) ? "warning" : "" }, statusOf(video, withState));
+    const status = [make("small", { className: hasFailed(video) ? "warning" : "" }, statusOf(video, withState))];
+    if (warning && !isBusy(video) && !hasFailed(video)) status.push(make("small", { className: "warning" }, "unlike the labelled videos"));
     return [
-      make("button", { className: "video", title: warning || name, press: () => this.on.visit(session) }, make("span", {}, name), status),
+      make("button", { className: "video", title: warning || name, press: () => this.on.visit(session) }, make("span", {}, name), ...status),
       make("button", { className: "close", ariaLabel: `Close ${name}`, hidden: this.list.length < 2, press: () => this.on.close(video) }, "✕"),
       make("div", { className: "chips" }, ...chips),
     ];
@@ -137,16 +126,24 @@ function savingWords(autosave) {
   return autosave.is_written ? `Saved in ${path}` : `Your work will be saved in ${path}`;
 }
 
+function trackedWords(videos) {
+  const numFailed = videos.filter(hasFailed).length;
+  const tracked = `${videos.filter(isTracked).length} of ${videos.length} tracked`;
+  return numFailed ? `${tracked}, ${numFailed} failed` : tracked;
+}
+
 function statusOf(video, withState) {
   if (video.condition === "running") return `tracking, ${Math.floor(100 * video.share)} %`;
-  if (["waiting", "failed"].includes(video.condition)) return video.condition;
-  return [
-    withState && STATES[video.state],
-    video.is_detected && video.has_marks && "edited in the app",
-    video.doubtful !== null && `${(100 * video.doubtful).toFixed(1)} % doubtful`,
-    video.num_labelled && `${video.num_labelled} labelled`,
-    video.warning && "unlike the labelled videos",
-  ].filter(Boolean).join(" · ");
+  if (isBusy(video)) return "waiting";
+  if (hasFailed(video)) return "failed";
+  return [withState && STATES[video.state], workWords(video)].filter(Boolean).join(" · ");
+}
+
+// How far the labelling of a video has come, or its review once it has tracks.
+function workWords({ questions, doubtful, num_labelled: numLabelled }) {
+  if (questions === null) return numLabelled ? `${numLabelled} labelled` : "";
+  if (questions === 0) return numLabelled ? "reviewed" : "nothing to review";
+  return doubtful >= 0.001 ? `${(100 * doubtful).toFixed(1)} % doubtful` : "to review";
 }
 
 function duration(seconds) {
