@@ -219,7 +219,7 @@ class Demo:
         ]
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
-        return [*routes, *SummaryRoutes(self._workspace).routes]
+        return [*routes, *SummaryRoutes(self._workspace, self._worker.spread).routes]
 
     def serve(self, listening: socket) -> None:
         """Serve on a listening socket until Ctrl-C, or until the terminal is closed."""

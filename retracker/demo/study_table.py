@@ -105,7 +105,8 @@ def summarise(
     videos = study.items() if isinstance(study, Mapping) else _videos_in(Path(study))
     for name, video in with_progress(videos, "measuring", unit="videos"):
         with table.noting_failure(name):
-            table.add(name, video)
+            rows, recording, _ = table.measure(name, video)
+            table.add(name, video, rows, recording.setup)
     return table.summary()
 
 
@@ -116,26 +117,25 @@ class StudyTable:
         if bin_s is not None and not MIN_BIN_S <= bin_s < inf:
             raise ValueError(f"bins of time: expected at least {MIN_BIN_S} second, got {bin_s:g}")
         self._setup = setup
-        self._part = part
-        self._bin_s = None if bin_s is None else float(bin_s)
+        self.part = part
+        self.bin_s = None if bin_s is None else float(bin_s)
         self._rows: list[Row] = []
         self._videos: list[tuple[str, Video]] = []
+        self._setup_numbers: dict[Setup, int] = {}
         self._names_by_setup: dict[Setup, list[str]] = defaultdict(list)
         self._names_by_failure: dict[str, list[str]] = defaultdict(list)
 
-    @property
-    def num_rows(self) -> int:
-        return len(self._rows)
-
-    def add(self, name: str, video: Video) -> tuple[Recording, dict[str, AnimalPath]]:
-        """Add a video's rows, and return what they were measured on. Raises ValueError or OSError."""
+    def measure(self, name: str, video: Video) -> tuple[list[Row], Recording, dict[str, AnimalPath]]:
+        """Return a video's rows, and what they were measured on. Raises ValueError or OSError."""
         recording = _read(name, video, self._setup)
-        followed = animal_paths(recording, self._part)
-        self._names_by_setup[recording.setup].append(name)
-        number = list(self._names_by_setup).index(recording.setup) + 1
-        self._rows += [row | {"setup": number} for row in summary_rows(recording, followed, self._bin_s)]
+        followed = animal_paths(recording, self.part)
+        return list(summary_rows(recording, followed, self.bin_s)), recording, followed
+
+    def add(self, name: str, video: Video, rows: list[Row], setup: Setup) -> None:
+        self._names_by_setup[setup].append(name)
+        number = self._setup_numbers.setdefault(setup, len(self._setup_numbers) + 1)
+        self._rows += [row | {"setup": number} for row in rows]
         self._videos.append((name, video))
-        return recording, followed
 
     @contextmanager
     def noting_failure(self, name: str) -> Iterator[None]:
@@ -172,8 +172,8 @@ def _videos_in(folder: Path) -> list[tuple[str, Video]]:
     # Results that were exported, copied or saved from Python come without the records that name their videos.
     files = sorted(folder.glob("[!.]*.npz"), key=natural_order)
     if not files:
-        advice = "track them in the app, or name the folder into which retracker track --save npz has written"
-        raise ValueError(f"{folder}: has no tracked videos; {advice}")
+        advice = "name the folder that the app was started with, or the --out of retracker track --save npz"
+        raise ValueError(f"{folder}: holds no results; {advice}")
     return [(file.name, file) for file in files]
 
 

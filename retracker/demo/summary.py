@@ -1,11 +1,12 @@
 """The requests for the table of a study, its pictures and positions, and for sharing a camera's setup."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from http import HTTPStatus
 from math import isnan
 from secrets import token_urlsafe
+from typing import NamedTuple
 
 import cv2
 import numpy as np
@@ -18,24 +19,38 @@ from retracker.demo.cameras import same_camera, share_setup, shared_settings
 from retracker.demo.corrections import waiting_points
 from retracker.demo.points import UserError, naming
 from retracker.demo.requests import Json, json_body, query_numbers
+from retracker.demo.saved_study import StudyVideo
+from retracker.demo.session import Session
 from retracker.demo.study_table import StudyTable, Summary
 from retracker.demo.workspace import Workspace
+from retracker.media.files import fingerprint
 from retracker.media.labels.records import listed
 from retracker.media.setups import Setup
 from retracker.media.track_files import frame_numbers
 from retracker.media.video import read_frames
 from retracker.results.paths import runs_of
-from retracker.results.summary import AnimalPath, Recording
+from retracker.results.summary import AnimalPath, Recording, Row
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path
 
 
+class Measured(NamedTuple):
+    """What the table has of one video."""
+
+    inputs: object  # all that the rest depends on
+    rows: list[Row]
+    setup: Setup
+    drawing: Json
+
+
 class SummaryRoutes:
     """Measures the result files of a workspace, as the command does."""
 
-    def __init__(self, workspace: Workspace) -> None:
+    def __init__(self, workspace: Workspace, spread: Callable[[Session], None]) -> None:
         self._workspace = workspace
+        self._spread = spread
+        self._measured: dict[str, Measured] = {}  # by the keys of the sessions
         # The latest table, under a key that no other site can guess: its positions are a plain download.
         self._latest: dict[str, Summary] = {}
         self.routes = [
@@ -62,13 +77,15 @@ class SummaryRoutes:
     def _measure(self, table: StudyTable) -> Iterator[Json]:
         sessions: list[str] = []  # of each row
         try:
-            remarks = self._remarks_on_spreading()
+            remarks = self._start_spreading()
             videos = self._workspace.study_videos()
             for done, (key, video) in enumerate(videos.items(), 1):
                 message: Json = {"done": done, "total": len(videos)}
                 with table.noting_failure(video.name):
-                    message["video"] = {"session": key} | _drawing(*table.add(video.name, video))
-                sessions += [key] * (table.num_rows - len(sessions))
+                    measured = self._measure_video(table, key, video)
+                    table.add(video.name, video, measured.rows, measured.setup)
+                    sessions += [key] * len(measured.rows)
+                    message["video"] = {"session": key} | measured.drawing
                 yield message
             summary = table.summary()
         except (ValueError, OSError) as error:  # the answer has begun, so it is too late for a status
@@ -88,13 +105,24 @@ class SummaryRoutes:
             "positions": f"api/workspace/summary/{key}/positions",
         }
 
-    def _remarks_on_spreading(self) -> list[str]:
-        names = [one.video.name for one in self._workspace.sessions if one.is_loaded and waiting_points(one)]
-        return (
-            [f"Corrections have yet to spread in {listed(names)}, so numbers may change a little."]
-            if names
-            else []
-        )
+    def _measure_video(self, table: StudyTable, key: str, video: StudyVideo) -> Measured:
+        """Measure only what has changed: people go back and forth between the table and its outliers."""
+        inputs = video, video.result and fingerprint([video.result]), table.part, table.bin_s
+        measured = self._measured.get(key)
+        if measured is None or measured.inputs != inputs:
+            rows, recording, followed = table.measure(video.name, video)
+            measured = Measured(inputs, rows, recording.setup, _drawing(recording, followed))
+            self._measured[key] = measured
+        return measured
+
+    def _start_spreading(self) -> list[str]:
+        """Have waiting corrections spread, and say so. That can take minutes, so the table does not wait."""
+        waiting = [one for one in self._workspace.sessions if one.is_loaded and waiting_points(one)]
+        for session in waiting:
+            self._spread(session)
+        names = listed(one.video.name for one in waiting)
+        remark = f"Corrections are still spreading in {names}. Open the table again for the final numbers."
+        return [remark] if waiting else []
 
     def positions(self, request: Request) -> Response:
         summary = self._latest.get(request.path_params["key"])

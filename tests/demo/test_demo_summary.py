@@ -90,14 +90,26 @@ def test_the_whole_setup_replaces_that_of_other_videos(study):
     ("method", "path", "body", "heading", "expected"),
     [
         ("PUT", "/span", {"first": 1, "last": 4}, "distance_cm", "6"),
-        ("POST", "/points/fixed", {"t": 0, "xy": [5, 5]}, "distance_cm", "10"),
         ("PUT", "/points/2/wrong", {"stretches": [[0, 5]]}, "part", "body centre without tail"),
     ],
 )
 def test_the_table_follows_an_edit(study, method, path, body, heading, expected):
-    if len(study.ask(0, method, path, **body)["order"]) > 2:
-        study.ask(0, "PUT", "/points/3/name", name="feeder")
+    study.table()  # which the app remembers
+    study.ask(0, method, path, **body)
     assert study.column(heading)[0] == expected
+
+
+def test_a_fixed_point_is_no_part_of_the_body(study):
+    study.ask(0, "POST", "/points/fixed", t=0, xy=[5, 5])
+    study.ask(0, "PUT", "/points/3/name", name="feeder")
+    assert study.column("distance_cm")[0] == "10"
+
+
+def test_clicked_points_without_names_get_a_row_each(open_page, clip):
+    video = open_page(clip)
+    video.add(0, [40, 40], [80, 60])
+    video.track()
+    assert Study(video.client).column("animal") == ["1", "2"]
 
 
 def test_the_distance_of_two_points_is_a_curve(study):

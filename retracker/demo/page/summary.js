@@ -6,6 +6,7 @@ import { drawZone } from "./zones.js";
 
 const MOST_ROWS = 2000; // that are shown; the download has all
 const ARENA_PX = 360;
+const LONG_LINE = 5000; // characters of a path, which is then drawn thinly so as not to cover its arena
 const PATH_COLOUR = [255, 214, 92]; // of a single animal
 const BY_NAME = new Intl.Collator(undefined, { numeric: true });
 
@@ -149,8 +150,9 @@ function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, 
   const canvas = make("canvas", { width: width * aspect * zoom, height: height * zoom });
   const context = canvas.getContext("2d");
   context.scale(zoom, zoom);
-  Object.assign(context, { lineWidth: 2 / zoom, lineJoin: "round", lineCap: "round" });
+  Object.assign(context, { lineJoin: "round", lineCap: "round" });
   for (const { colour, line } of paths) {
+    context.lineWidth = (line.length > LONG_LINE ? 0.7 : 2) / zoom;
     context.strokeStyle = `rgb(${colour ?? PATH_COLOUR})`;
     context.stroke(new Path2D(line));
   }
