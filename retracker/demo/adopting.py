@@ -26,6 +26,7 @@ from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.worker import entries_of
+from retracker.detection.keyframes import CLICK_PX
 from retracker.detection.spreading import REACH
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.records import Provenance
@@ -139,12 +140,11 @@ def _replay(session: Session, result: TrackResult) -> None:
         tracks |= {key: np.concatenate([tracks[key][:t], tracks[other][t:]]) for key, other in pairs}
     described = {entry["id"]: entry for entry in session.stored["points"]}
     session.amend(
-        replace(point, track=_answered(point, tracks[point.key], described[point.key]))
-        for point in _lost_points(session)
+        _answered(point, tracks[point.key], described[point.key]) for point in _lost_points(session)
     )
 
 
-def _answered(point: Point, detected: np.ndarray, entry: About) -> np.ndarray:
+def _answered(point: Point, detected: np.ndarray, entry: About) -> Point:
     """Put a point's labels and its settled intervals into a copy of the detector's track."""
     labels = point.with_wrong([]).labels
     track = _through(labels, detected)
@@ -159,7 +159,7 @@ def _answered(point: Point, detected: np.ndarray, entry: About) -> np.ndarray:
             is_settled[first : last + 1] = is_right[first : last + 1] | (confidence != APPROVED)
         track["confidence"][is_settled] = confidence
         track["visible"][is_settled] = confidence == APPROVED
-    return track
+    return _with_replaced(replace(point, track=track), detected)
 
 
 def _entries(session: Session, result: TrackResult) -> np.ndarray:
@@ -214,10 +214,18 @@ def _take(
     # All videos export their points in the detector's order, whichever were labelled first.
     session.edit(points={key: session.points[key] for key in added} | session.points)
     session.amend(session.points[key].with_wrong(point.wrong) for key, point in points.items() if point.wrong)
-    if not is_reviewed:
-        session.amend(
-            replace(session.points[key], column=int(n)) for key, n in zip(added, order, strict=True)
+    session.amend(
+        replace(
+            _with_replaced(session.points[key], entries[:, n]), column=None if is_reviewed else int(order[n])
         )
+        for n, key in enumerate(added)
+    )
+
+
+def _with_replaced(point: Point, detected: np.ndarray) -> Point:
+    """Note where the detector had the labels that have yet to spread, which protects its right frames."""
+    frames = np.flatnonzero(point.track["stale"] & detected["known"]).tolist()
+    return replace(point, replaced={t: tuple(detected["tracks"][t].tolist()) for t in frames})
 
 
 def present_names(
@@ -250,6 +258,6 @@ def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:
     """Put labels into a copy of a track. Those that it missed are stale, until they have been spread."""
     track = track.copy()
     for t, x, y in labels:
-        is_missed = dist(track["tracks"][t], (x, y)) > MOVED_PX or track["confidence"][t] < 1
+        is_missed = dist(track["tracks"][t], (x, y)) >= CLICK_PX or not track["visible"][t]
         track[t] = (x, y), True, 1.0, True, is_missed
     return track

@@ -67,6 +67,8 @@ def answers_of(point: Point) -> About:
     if point.column is None:
         return {}
     answers: About = {"column": point.column}
+    if waiting := [(t, *xy) for t, xy in point.replaced.items() if point.track["stale"][t : t + 1].any()]:
+        answers["replaced"] = waiting
     for key, confidence in SETTLED.items():
         is_settled = point.track["confidence"] == np.float32(confidence)
         if is_settled.any():
@@ -112,6 +114,7 @@ def _points(entries: list[About], clip: SessionClip, tracks: Mapping[int, np.nda
             individual=individual,
             part=checked_name(part),
             occluded=_occluded(entry, clip),
+            replaced={index(t): (float(x), float(y)) for t, x, y in entry.get("replaced", ())},
             column=index(entry["column"]) if "column" in entry else None,
         )
         points[key] = points[key].with_wrong(entry.get("wrong", ()))

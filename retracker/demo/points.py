@@ -97,7 +97,7 @@ class Point:
     # The frames in which the user says that it is hidden, each with its estimated (x, y) or with ().
     occluded: Mapping[int, tuple[float, ...]] = field(default_factory=dict)
     part: str = ""  # what it is of its individual; if it is left out, its name
-    # By frame, the detected (x, y) that a label has replaced. It guides spreading, and is not stored.
+    # By frame, the detected (x, y) that a label has replaced. It guides spreading.
     replaced: Mapping[int, tuple[float, ...]] = field(default_factory=dict, repr=False)
     column: int | None = None  # of the detector's result from which its track was taken, before any exchange
 

@@ -131,7 +131,7 @@ class Study:
         state = self._workspace.state_of(session, deadline)
         if state is State.FAILED and condition not in ("waiting", "running"):
             condition, error = "failed", self._workspace.failure_of(session)
-        error = error or self._workspace.publisher.failure_of(session)
+        fault = session.fault or self._workspace.publisher.failure_of(session)
         unfamiliar = summary.unfamiliar or (result and result.contents.unfamiliar)
         return {
             "name": session.video.name,
@@ -142,7 +142,7 @@ class Study:
             "is_detected": bool(result and result.contents.run) or summary.detected > 0,
             "state": state,
             **self._workspace.doubts_of(session)._asdict(),
-            "condition": "failed" if session.fault and condition == "done" else condition,
+            "condition": "failed" if fault and condition == "done" else condition,
             "share": share,
-            "warning": session.fault or error or (f"{unfamiliar} {ADVICE}" if unfamiliar else ""),
+            "warning": fault or error or (f"{unfamiliar} {ADVICE}" if unfamiliar else ""),
         }

@@ -272,7 +272,7 @@ def test_what_is_no_project_is_refused(client, save):
     damaged = [project[: len(project) // 2], b"PK\x03\x04" + bytes(100), changed(frames=[3, 99])]
     for content in damaged + [changed(points=points) for points in ([{}], 7, no_query)]:
         refused(upload(client, content), 400, "is no project of ReTracker, or is damaged")
-    refused(upload(client, changed(version=6)), 400, "saved by a newer ReTracker (version 6")
+    refused(upload(client, changed(version=99)), 400, "saved by a newer ReTracker (version 99")
     ruler = {"start": [0, 0], "end": [0, 999], "length": 1, "unit": "m"}
     refused(upload(client, changed(ruler=ruler)), 400, "outside the frame")
 

@@ -133,6 +133,17 @@ def test_a_result_keeps_its_review_without_the_project(start, study, name):
     assert arrays(result(study, name)) == before
 
 
+def test_only_earlier_labels_that_the_detector_has_missed_are_spread(start, study, tmp_path):
+    detected = np.array(arrays(result(study))["tracks"])[:, 0]
+    away = result(study).rename(tmp_path / "away.npz")
+    with start(study) as app:
+        for t, error in ((3, 0.2), (9, 10)):
+            app.ask(2, "PUT", "/labels", t=t, answers={"ann_head": (detected[t] + error).tolist()})
+        away.rename(result(study))
+        assert app.points(2)[0]["stale"] == [9]
+    assert study_videos(study)[2].about["points"][0]["replaced"] == [[9, *detected[9]]]
+
+
 def test_a_new_name_reaches_all_results(start, study):
     with start(study) as app:
         app.client.put("/api/workspace/scheme", json={"parts": ["snout", *PARTS[1:]]})
