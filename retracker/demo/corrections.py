@@ -13,7 +13,7 @@ from retracker.detection.detector import LEAST
 from retracker.detection.keyframes import Offers, corrected, credible, offers
 from retracker.detection.spreading import REACH, spread
 from retracker.media.sources import VideoFile
-from retracker.results.review import APPROVED
+from retracker.results.review import APPROVED, DISMISSED
 from retracker.tracking.reading import Excerpt
 
 UNKNOWN = np.nan, np.nan  # as after a restart: the label may then have corrected any error
@@ -79,6 +79,10 @@ def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Siz
     positions, confidence = corrected(found, credible(offered, found, size), size)
     answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
     is_free = near["known"] & ~np.isin(np.array(frames), answered)[:, None, None]
+    # The tracker would follow what covers a hidden point. Only a label amid such frames overrules them.
+    is_dismissed = near["confidence"] == np.float32(DISMISSED)
+    if not is_dismissed[abs(np.array(frames) - t) == 1].all():
+        is_free &= ~is_dismissed
     changes = is_free & (confidence == APPROVED)
     near["tracks"][changes] = as_xy(positions)[changes]
     near["confidence"][changes] = APPROVED

@@ -250,6 +250,20 @@ def test_a_correction_spreads_within_its_reach_without_a_detector(astray, result
     assert ((tracks != result.tracks).nonzero()[:, 0] - 20).abs().max() <= REACH
 
 
+def test_a_correction_does_not_spread_into_frames_that_were_called_hidden(astray, tracker):
+    hide(astray, 27, [1], {1: range(21, 35)})
+    spread_next(astray, tracker)
+    assert not tracks_of(astray).visible[21:35, 0].any()
+
+
+def test_a_label_amid_hidden_frames_brings_its_neighbours_back(opened, result, tracker):
+    session = opened(result)
+    hide_nose(session)
+    session.correct(1, 10, PLACES[0])
+    spread_next(session, tracker)
+    assert tracks_of(session).visible[8:13, 0].all()
+
+
 def test_a_correction_that_is_undone_while_it_spreads_leaves_no_trace(astray, result, tracker, monkeypatch):
     spread = corrections.spread
     monkeypatch.setattr(corrections, "spread", lambda *given: astray.revert("undo") or spread(*given))
