@@ -1,6 +1,7 @@
 // The way through the questions of a study: those of the open video, then those of the videos below it in the list.
 
 import { call, framePath } from "./api.js";
+import { isBusy } from "./filter.js";
 
 // A video that cannot be opened is passed over: the list says what is wrong with it.
 const questionsOf = (session) => call("GET", `api/sessions/${session}/review`).catch(() => ({ stretches: [] }));
@@ -57,7 +58,7 @@ export class Tour {
     const { shown, session } = this.videos;
     const place = shown.findIndex((video) => video.session === session);
     const others = [...shown.slice(place + 1), ...shown.slice(0, Math.max(0, place))];
-    return others.filter((video) => video.questions > 0);
+    return others.filter((video) => video.questions > 0 && !isBusy(video)); // a busy one is about to get new tracks
   }
 
   get lastWords() {
