@@ -1,5 +1,6 @@
 """The study of ``retracker example``, and the commands of docs/tutorial.md that lead through it."""
 
+import csv
 import re
 import shlex
 from contextlib import chdir
@@ -37,11 +38,8 @@ def folder(tmp_path_factory):
         return Path.cwd()
 
 
-def test_the_commands_lead_to_a_plot_of_each_video(folder, monkeypatch):
-    pytest.importorskip("movement", reason="pip install movement")
-    xarray = pytest.importorskip("xarray")
+def test_the_commands_lead_to_a_table_with_a_row_for_each_mouse(folder, monkeypatch):
     uvicorn = pytest.importorskip("uvicorn")
-    plt = pytest.importorskip("matplotlib.pyplot")
 
     async def end_at_once(_server):
         """Stand in for the reader's Ctrl-C."""
@@ -52,14 +50,11 @@ def test_the_commands_lead_to_a_plot_of_each_video(folder, monkeypatch):
     monkeypatch.chdir(folder)
     options = {"learn": "--steps 40 --device cpu", "track": "--jobs 1", "demo": "--port 0 --no-browser"}
     for command, *words in commands()[1:]:
-        assert main([command, *words, *options[command].split()]) == 0, command
+        assert main([command, *words, *options.get(command, "").split()]) == 0, command
 
-    variables = {}
-    plt.switch_backend("agg")
-    with xarray.set_options(use_numbagg=False, use_bottleneck=True):  # numbagg takes long to compile
-        exec("\n".join(blocks("python")), variables)
-    plt.close(variables["figure"])
-    assert [axes.get_title() for axes in variables["axes"][0]] == ["mouse1", "mouse2", "mouse3", "mouse4"]
+    with (folder / "study_summary.csv").open(encoding="utf-8-sig", newline="") as file:
+        videos = [row["video"] for row in csv.DictReader(file)]
+    assert videos == ["mouse1.mp4", "mouse2.mp4", "mouse3.mp4", "mouse4.mp4"]
 
 
 def test_the_labels_of_the_ears_lie_on_pink_skin(folder):
