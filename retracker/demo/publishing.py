@@ -51,10 +51,9 @@ class Publisher:
     def write_small(self) -> None:
         """Write the files of loaded videos for which an answer can wait."""
         small = [one for one in self._sessions if one.is_loaded and _num_positions(one.stored) <= MAX_PROMPT]
-        if any(map(self._is_behind, small)):
-            self._results.scan()
         for session in small:
-            if session not in self._failures and self._is_behind(session):
+            is_written = session in self._written and self._written[session][0] is session.stored
+            if not is_written and session not in self._failures and self._is_behind(session):
                 self._write(session, with_doubts=False)
 
     def write_all(self) -> None:
@@ -92,7 +91,7 @@ class Publisher:
         about, writer = session.stored, self._writer()
         try:
             result = writer.write(session, name, with_doubts=with_doubts)
-            self._written[session] = (about, writer.scheme, result) if with_doubts else ()
+            self._written[session] = (about, writer.scheme, result) if with_doubts else (about,)
             self._failures.pop(session, None)
         except FAILURES as error:
             self._failures[session] = monotonic() + RETRY_S, not_updated(error)
