@@ -54,6 +54,7 @@ from retracker.configuration import (
     run_command,
     to_dict,
 )
+from retracker.data.availability import idle_samplers
 from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.heartbeat import heartbeat, note_phase
@@ -117,9 +118,7 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     check_kinds({"model": type(module.net), "data": type(data)})
     check_start(cfg, module, resume, stated)
     note_phase("reading the validation videos")
-    if will_finish(cfg, module.net):
-        finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
-        finishing.build_selection(cfg)
+    check_parts(cfg, module.net, stated)
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
     keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
@@ -138,6 +137,16 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     return trainer
 
 
+def check_parts(cfg: DictConfig, net: nn.Module, stated: Sequence[str]) -> None:
+    """Name a mistake in the settings of the parts before the training, not after it."""
+    of_parts = [key for key in stated if key.startswith(("part.", "selection."))]
+    if of_parts or will_finish(cfg, net):
+        finishing.build_parts(cfg)
+        finishing.build_selection(cfg)
+    if of_parts and not will_finish(cfg, net):
+        log.warning("this run fits no parts (finish=false), so it does not use %s", ", ".join(of_parts))
+
+
 def describe_run(cfg: DictConfig, data: StreamModule) -> None:
     """Save the configuration, and log what the run trains on."""
     output_dir = Path(cfg.paths.output_dir)
@@ -147,6 +156,12 @@ def describe_run(cfg: DictConfig, data: StreamModule) -> None:
     for use in cache_uses(cfg.data):
         log.info("cache: %s", use.describe())
     log.info("each launch: %s", describe_launch(launch_of(cfg)))
+    if cfg.trainer.max_steps > cfg.total_steps:
+        log.warning(
+            "trainer.max_steps=%d: the learning rate has decayed after total_steps=%d; raise that instead",
+            cfg.trainer.max_steps,
+            cfg.total_steps,
+        )
 
 
 def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
@@ -323,7 +338,9 @@ def explain_error(error: Exception, data: StreamModule | None, cfg: DictConfig) 
     if data is not None and data.deaths:
         raise RunFailed(data.deaths) from None
     if out_of_memory(error):
-        raise ValueError(memory_advice(error, dict(dotted(to_dict(cfg))))) from None
+        idle = tuple(idle_samplers(cfg))
+        settings = {key: value for key, value in dotted(to_dict(cfg)) if not key.startswith(idle)}
+        raise ValueError(memory_advice(error, settings)) from None
 
 
 def training_exit_code(trainer: pl.Trainer, *, has_more_to_do: bool = False) -> int:

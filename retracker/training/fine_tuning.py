@@ -36,10 +36,11 @@ def config_from(model: Mapping, source: str, skip: Sequence[str], pretrained: st
     if not skip:
         return config
     backbone = build_backbone(config["backbone"])
-    for part, names in parts_to_load(backbone, not_skipped(tensors, skip)):
+    taken = not_skipped(tensors, skip)
+    for part, names in parts_to_load(backbone, taken):
         if part.name in HUB_IDS and names.keys() == part.module.state_dict().keys():
             config = with_variant_of_pretrained(config, pretrained, cache_dir)
-    if "coarse" in skip and "feature_scale" in model["coarse"]:
+    if not any(name.startswith("coarse.") for name in taken) and "feature_scale" in model["coarse"]:
         config["coarse"] = config["coarse"] | {"feature_scale": model["coarse"]["feature_scale"]}
     return config
 
@@ -71,12 +72,12 @@ def start_from(
 
     changes = ", ".join(map(str, differences(config_to_train(model, stored), stored)))
     try:
-        check_fit(initial, initial | tensors, f"{source}: its tensors do not fit the model")
+        check_fit(initial, initial | tensors, "Its tensors do not fit the model")
     except ValueError as error:
         cause = f"The model differs from it in {changes}" if changes else "The model's code has changed"
         raise ValueError(
-            f"{error}. {cause}. Choose the model that it was trained with (for tiny: model=tiny_packaged; "
-            "for dino: model=dino), or let these layers start anew with ckpt_skip=[NAME,...]"
+            f"{source}: choose the model that it was trained with (for tiny: model=tiny_packaged; for dino: "
+            f"model=dino), or let layers start anew with ckpt_skip=[NAME,...]. {error}. {cause}"
         ) from None
     new = initial.keys() - tensors.keys()
     if any(name.startswith(VERIFIER) for name in new):
@@ -84,15 +85,14 @@ def start_from(
     released = {} if pretrained == "none" else released_for(net, tensors, pretrained, cache_dir)
     net.load_state_dict(initial | released | tensors)
 
+    if pretrained not in ("auto", "none") and not released:
+        log.warning(
+            "pretrained=%s: replaces no layer that %s holds, unless ckpt_skip names it", pretrained, source
+        )
     if new := new - released.keys():
         log.warning("these tensors are not taken from %s, and start anew: %s", source, enumerate_names(new))
     if changes:
-        log.warning(
-            "the new weights will differ from %s in model: %s. +experiment=fine_tune keeps the network of "
-            "tiny, and the calibration of ckpt",
-            source,
-            changes,
-        )
+        log.warning("the new weights will differ from %s in model: %s", source, changes)
 
 
 def released_for(
