@@ -247,7 +247,7 @@ proposals:
 simulated_review:
   method: >-
     tools/simulated_review.py --learn-again, with the detectors and the test videos of detector; all frames are scored,
-    the answered ones too; one run
+    the answered ones too; one run, with release 0.6.0
   machine: one core of an Intel Xeon at 2.0 GHz
   columns: [right / wrong / questions, before, 10 answers, 30 answers, and Learn again]
   rows:

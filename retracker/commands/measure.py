@@ -4,6 +4,7 @@ import re
 from argparse import Namespace
 from collections.abc import Sequence
 from math import inf
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -11,7 +12,7 @@ import torch
 from retracker.commands import shell, tables
 from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.commands.shell import say
-from retracker.demo.saved_study import update_result
+from retracker.demo.saved_study import study_at, update_result
 from retracker.demo.study_table import summarise
 from retracker.media.fitting import TIME, Fit, fit_curve, plotted_indices
 from retracker.media.setups import Setup
@@ -91,7 +92,7 @@ def _measure_file(args: Namespace) -> None:
     )
     wrong = [parse_stretch(text) for text in args.wrong]
     distances = [tables.parse_names(text) for text in args.distance]
-    update_result(args.tracks)
+    _prepare_study_file(args.tracks)
     result = read_tracks(args.tracks)
     if result.size is None and args.origin is None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
@@ -113,6 +114,16 @@ def _measure_file(args: Namespace) -> None:
     if quantities:
         measurement.plot(table.with_suffix(".png"), quantities, points, against=args.against, fits=fits)
         say(f"wrote {table.with_suffix('.png')}")
+
+
+def _prepare_study_file(path: Path) -> None:
+    """Give a study's result its latest edits. One that cannot get them is still measured."""
+    try:
+        if study := study_at(path.parent):
+            say(f"one file is measured without the app's setup; to use that, measure {study.project.parent}")
+        update_result(path)
+    except ValueError as error:
+        say(f"{error}; measuring {path} as it is")
 
 
 def _fits(

@@ -12,7 +12,7 @@ from unicodedata import normalize
 import numpy as np
 
 from retracker.commands.result_folder import Result
-from retracker.demo.descriptions import SETTLED, About
+from retracker.demo.descriptions import SETTLED, About, edits_hash
 from retracker.demo.detector import (
     columns_by_animal,
     in_order,
@@ -42,11 +42,7 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
             return
         about = session.stored or {}
         is_own = bool(about.get("points") or about.get("result"))
-        # Of a video that the project does not know, only the file has the review.
-        is_inherited = not is_own and result.review is not None and bool(result.review.edits)
-        path = (
-            result.path if is_inherited or not (result.review and result.contents.run) else result.unreviewed
-        )
+        path = result.path if _is_only_copy(result, about, is_own=is_own) else result.unreviewed
         try:
             with naming(path, path.name):
                 tracks = read_tracks(path)
@@ -67,6 +63,17 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
             session.result = result.identity
             session.fault = ""
             session.forget_history()  # undoing an answer must not bring back the earlier tracks
+
+
+def _is_only_copy(result: Result, about: About, *, is_own: bool) -> bool:
+    """Whether a result's file holds what the project and the detector's own tracks cannot give again."""
+    if result.review is None or not result.contents.run:
+        return True
+    if not is_own:  # the project does not know this video
+        return bool(result.review.edits)
+    has_columns = any(entry.get("column") is not None for entry in about["points"])  # version 5 has none
+    is_current = about.get("result") == result.identity and result.review.edits == edits_hash(about)
+    return is_current and bool(about["points"]) and not has_columns
 
 
 def _apply(

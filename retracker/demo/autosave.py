@@ -83,10 +83,14 @@ class Autosave:
             self._error = f"{failure[0].name} cannot be written: use Save project" if failure else ""
         self._workspace.sessions.trim()
 
+    def mark_unsaved(self) -> None:
+        """Have the file written, although nothing has been edited since the start."""
+        self._saved = None
+
     def keep_closed(self, session: Session) -> None:
         """Copy the file before it loses a video that is being closed. Raises UserError if that fails."""
         self.save()
-        if session.stored and session.stored["points"]:
+        if session.stored:
             with self._lock, naming(self._path, self._path.name):
                 log.warning("the work on %s is kept in %s", session.video.name, _copy(self._path))
 

@@ -41,11 +41,13 @@ def shared_settings(session: Session) -> list[str]:
 def share_setup(workspace: Workspace, session: Session, others: list[Session], *, whole: bool) -> None:
     """Give other videos the setup of one, without loading them.
 
-    The page copies it ``whole``, so that all are measured alike. Otherwise they keep what it lacks, which
-    programs that were written for 0.6.0 expect.
+    The page copies it ``whole``, so that all are measured alike. Otherwise they get only its scale and its
+    axes, if it has them, which programs that were written for 0.6.0 expect.
     """
     work = session.work
-    settings = {field: value for field in OF_A_CAMERA if (value := getattr(work.measuring, field)) or whole}
+    settings = {field: getattr(work.measuring, field) for field in OF_A_CAMERA}
+    if not whole:
+        settings = {"axes": work.measuring.axes} if work.measuring.axes else {}
     for other in others:
         other.check_idle()
     for other in others:

@@ -1,6 +1,8 @@
 """The work on one video as JSON, without its tracks: what a project says of that video."""
 
+import json
 from collections.abc import Iterable, Mapping
+from hashlib import sha256
 from operator import index
 from typing import Any
 
@@ -132,3 +134,11 @@ def _occluded(entry: dict[str, Any], clip: SessionClip) -> dict[int, tuple[float
         if len(estimate) not in (0, 2) or not np.isfinite(estimate).all():
             raise ValueError("a hidden point has no valid position")
     return occluded
+
+
+def edits_hash(about: About | None) -> str:
+    """Hash all of a video's description that its reviewed file depends on; empty if that is nothing."""
+    if about is None or not about["points"]:
+        return ""
+    edits = [about["points"], about.get("exchanges"), about["frames"]]
+    return sha256(json.dumps(edits, sort_keys=True).encode()).hexdigest()[:24]

@@ -60,6 +60,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     if saved.exists():
         is_whole, on_saved = _open_saved(workspace, saved)
         remarks += on_saved
+    is_restored = saved.exists() and _restore_from_copies(workspace, saved)
     if (spare := spare_of(saved)).exists():
         advice = f"if it is the latest one, end the app and rename it to {saved.name}"
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
@@ -69,7 +70,10 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     remarks += _load_first(workspace)
     if not any(one.is_loaded for one in workspace.sessions):
         raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
-    return Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole), remarks
+    autosave = Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole)
+    if is_restored:  # the commands do not read the copies
+        autosave.mark_unsaved()
+    return autosave, remarks
 
 
 def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
@@ -96,10 +100,7 @@ def _load_first(workspace: Workspace) -> list[str]:
 
 
 def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
-    """Return whether saving would keep all that the file holds, and remarks.
-
-    A video that was missing, and is back, gets its work from a copy of the file.
-    """
+    """Return whether saving would keep all that the file holds, and remarks."""
     try:
         project = Project(saved, str(saved))
         workspace.open_shared(project)
@@ -113,12 +114,17 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
             workspace.open_saved_detector(project.detector_name)
     except (UserError, OSError) as error:
         remarks.append(f"{error}; the detector belongs in {results_folder(saved) / DETECTOR}")
+    return bool(project.study) and not missing, remarks
 
+
+def _restore_from_copies(workspace: Workspace, saved: Path) -> bool:
+    """Give the videos that were missing or closed their work again. Return whether there were any."""
+    num_used = sum(one.is_used for one in workspace.sessions)
     for copy in copies_of(saved):
         with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
             for video in Project(copy, copy.name).videos():
                 _take_from_copy(workspace, video)
-    return bool(project.study) and not missing, remarks
+    return sum(one.is_used for one in workspace.sessions) > num_used
 
 
 def _open_study(workspace: Workspace, project: Project) -> list[str]:

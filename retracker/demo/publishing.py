@@ -7,8 +7,8 @@ from weakref import WeakKeyDictionary
 
 from retracker.commands.result_folder import ResultFolder
 from retracker.commands.shell import FAILURES
-from retracker.demo.descriptions import About
-from retracker.demo.reviewed import ResultWriter, edits_hash, is_behind
+from retracker.demo.descriptions import About, edits_hash
+from retracker.demo.reviewed import ResultWriter, is_behind
 from retracker.demo.saved_study import not_updated, result_name
 from retracker.demo.session import Session
 

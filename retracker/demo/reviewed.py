@@ -1,12 +1,10 @@
 """Writing the reviewed tracks of one video into its result file, for the app and for the commands."""
 
-import json
 import logging
 import shutil
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,7 +18,7 @@ from retracker.commands.result_files import Contents, ResultFiles, only_writer
 from retracker.commands.result_folder import Result, files_named
 from retracker.commands.reviewed_files import Review, note_review, unreviewed_path
 from retracker.demo.adopting import adopt
-from retracker.demo.descriptions import About
+from retracker.demo.descriptions import About, edits_hash
 from retracker.demo.files import result_of, tracked_result
 from retracker.demo.points import UserError
 from retracker.demo.questions import open_questions
@@ -59,14 +57,6 @@ def doubts_of(session: Session) -> Doubts:
     doubts = Doubts(int(num_doubtful) / max(1, tracks.visible.numel()), len(questions))
     session.doubts = {revision: doubts}
     return doubts
-
-
-def edits_hash(about: About | None) -> str:
-    """Hash all of a video's description that its reviewed file depends on; empty if that is nothing."""
-    if about is None or not about["points"]:
-        return ""
-    edits = [about["points"], about.get("exchanges"), about["frames"]]
-    return sha256(json.dumps(edits, sort_keys=True).encode()).hexdigest()[:24]
 
 
 def is_behind(about: About | None, edits: str, result: Result | None, former: Collection[Role]) -> bool:

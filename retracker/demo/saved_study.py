@@ -10,12 +10,12 @@ from retracker.commands.output_names import folded, output_names, owner_of
 from retracker.commands.result_folder import Result, ResultFolder, Stamp, files_named, stamp_of
 from retracker.demo.adopting import adopt, present_names
 from retracker.demo.clips import ListedVideo
-from retracker.demo.descriptions import UNREADABLE, About
+from retracker.demo.descriptions import UNREADABLE, About, edits_hash
 from retracker.demo.importing import contents_of
 from retracker.demo.listing import KeyframeRows, summary_of
 from retracker.demo.points import UserError
 from retracker.demo.project import Project
-from retracker.demo.reviewed import ResultWriter, edits_hash, is_behind, were_removed
+from retracker.demo.reviewed import ResultWriter, is_behind, were_removed
 from retracker.demo.session import Session
 from retracker.demo.store import SHARED, Store
 from retracker.detection.detector import Detector
@@ -70,7 +70,7 @@ def study_videos(folder: Path) -> list[StudyVideo]:
                 study.update(video, name)
                 results.forget(name)
         except ValueError as error:
-            failures[video] = str(error)
+            failures[video] = str(error).removeprefix(f"{video.name}: ")
     results.scan()
     return [
         StudyVideo.of(name, video, study.about(video) if study else None, results, failures.get(video, ""))
@@ -161,6 +161,8 @@ class SavedStudy:
         result = Result.among(files_named(writer.out, name))
         if not self.is_behind(video, result):
             return ""
+        if not video.exists():
+            raise ValueError(f"{video.name}: its result file lacks the latest edits, which need the video")
         try:
             session = self._session(video)
             had_exchanges = bool(session.work.exchanges)

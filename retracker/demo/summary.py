@@ -19,6 +19,7 @@ from retracker.demo.cameras import same_camera, share_setup, shared_settings
 from retracker.demo.corrections import waiting_points
 from retracker.demo.points import UserError, naming
 from retracker.demo.requests import Json, json_body, query_numbers
+from retracker.demo.results import State
 from retracker.demo.saved_study import StudyVideo
 from retracker.demo.session import Session
 from retracker.demo.study_table import StudyTable, Summary
@@ -100,7 +101,7 @@ class SummaryRoutes:
                 for row in summary.rows
             ],
             "sessions": sessions,
-            "notes": summary.notes + remarks,
+            "notes": summary.notes + remarks + self._on_outdated(sessions),
             "csv": summary.text,
             "positions": f"api/workspace/summary/{key}/positions",
         }
@@ -123,6 +124,14 @@ class SummaryRoutes:
         names = listed(one.video.name for one in waiting)
         remark = f"Corrections are still spreading in {names}. Open the table again for the final numbers."
         return [remark] if waiting else []
+
+    def _on_outdated(self, keys: list[str]) -> list[str]:
+        """Name the measured videos that the list does not call tracked."""
+        measured = set(keys)
+        sessions = [one for key, one in self._workspace.sessions.by_key.items() if key in measured]
+        names = [one.video.name for one in sessions if self._workspace.state_of(one) is not State.DONE]
+        remark = f"The tracks of {listed(names)} are outdated. Press Continue in the list to renew them."
+        return [remark] if names else []
 
     def positions(self, request: Request) -> Response:
         summary = self._latest.get(request.path_params["key"])

@@ -211,3 +211,42 @@ def test_a_large_video_is_known_again_in_a_copy_of_its_study(study, tmp_path, mo
     assert video_fingerprint(copy / "tracks", [copy / "edited.mp4"]) == first
     copyfile(copy / "opened.mp4", copy / "edited.mp4")
     assert video_fingerprint(copy / "tracks", [copy / "edited.mp4"]) != first
+
+
+def test_a_review_of_0_6_0_outlives_the_cache(start, study):
+    study_videos(study)
+    names = "tracks", "visible", "names"  # a frame of H gets the confidence that marks it as answered
+    before = arrays(result(study, EDITED), names)
+    rmtree(study / "tracks/.retracker/edited")
+    with start(study) as app:
+        app.ask(NAMES.index(EDITED), "PUT", "/measuring", smoothing=3)
+    assert arrays(result(study, EDITED), names) == before
+
+
+def test_commands_get_the_setup_of_a_video_that_has_come_back(start, study):
+    with start(study) as app:
+        app.ask(0, "PUT", "/measuring", fps=100)
+        app.ask(0, "POST", "/camera", apply=True, whole=True)
+        app.ask(2, "DELETE", "?discard=1")
+    with start(study):
+        pass
+    assert study_videos(study)[2].about["measuring"]["fps"] == 100
+
+
+def test_a_file_that_cannot_get_its_edits_is_measured_with_a_warning(study, tmp_path, capsys):
+    (study / "edited.mp4").unlink()
+    assert main(["measure", str(result(study, EDITED)), "--out", str(tmp_path)]) == 0
+    assert "lacks the latest edits" in capsys.readouterr().out
+
+
+def test_a_program_for_0_6_0_shares_no_frame_rate(start, study):
+    with start(study) as app:
+        app.ask(0, "PUT", "/measuring", fps=240)
+        app.ask(0, "POST", "/camera", apply=True)
+    assert study_videos(study)[2].about["measuring"]["fps"] is None
+
+
+def test_the_table_names_tracks_that_are_not_those_of_the_present_detector(start, study, monkeypatch):
+    monkeypatch.setattr("retracker.demo.results.Results.run_of", lambda *_: "another detector's run")
+    with start(study) as app:
+        assert "untouched.mp4 are outdated" in app.client.post("/api/workspace/summary", json={}).text
