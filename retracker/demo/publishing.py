@@ -27,9 +27,8 @@ class Publisher:
         self._results = results
         self._writer = writer
         self._hashes: WeakKeyDictionary[Session, tuple[About | None, str]] = WeakKeyDictionary()
-        self._failures: WeakKeyDictionary[Session, tuple[float, str]] = (
-            WeakKeyDictionary()
-        )  # with the next try
+        # The time of the next attempt, and why the last one failed.
+        self._failures: WeakKeyDictionary[Session, tuple[float, str]] = WeakKeyDictionary()
         # What the last write has left. It stays behind if tracks are lost, and is not tried again and again.
         self._written: WeakKeyDictionary[Session, tuple] = WeakKeyDictionary()
         self._closed = Event()

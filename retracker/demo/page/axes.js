@@ -1,6 +1,6 @@
 // Choosing axes: a click sets the origin, and further clicks or a number turn the x axis.
 
-const $ = (id) => document.getElementById(id);
+import { $, bindFormKeys } from "./dom.js";
 
 export class Axes {
   // Callbacks in `on`: changed() at each step, set(axes) in the end, or set(null) for the lower-left corner
@@ -13,13 +13,7 @@ export class Axes {
     $("axes-remove").addEventListener("click", () => this.close(null));
     $("axes-cancel").addEventListener("click", () => this.close());
     $("axes-form").addEventListener("input", () => this.on.changed());
-    $("axes-form").addEventListener("keydown", (event) => {
-      if (event.key === "Escape") this.close();
-      else if (event.key === "Enter" && !event.target.matches("button")) this.finish();
-      else return;
-      event.preventDefault();
-      event.stopPropagation();
-    });
+    bindFormKeys($("axes-form"), this);
   }
 
   get task() {

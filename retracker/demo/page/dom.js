@@ -21,3 +21,14 @@ export function renew(element, data, children) {
   element.replaceChildren(...children());
   return true;
 }
+
+/** Within a tool's form, Enter finishes the tool and Escape closes it. */
+export function bindFormKeys(form, tool) {
+  form.addEventListener("keydown", (event) => {
+    if (event.key === "Escape") tool.close();
+    else if (event.key === "Enter" && !event.target.matches("button")) tool.finish();
+    else return;
+    event.preventDefault();
+    event.stopPropagation();
+  });
+}

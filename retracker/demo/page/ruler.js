@@ -1,6 +1,6 @@
 // A length that is known in the picture: two clicks on its ends, then how long it is.
 
-const $ = (id) => document.getElementById(id);
+import { $, bindFormKeys } from "./dom.js";
 
 export class Ruler {
   // Callbacks in `on`: changed() at each step, set({ ends, length, unit }) in the end, or set({}) to measure in px
@@ -10,13 +10,7 @@ export class Ruler {
     $("ruler-set").addEventListener("click", () => this.finish());
     $("ruler-remove").addEventListener("click", () => this.close({}));
     $("ruler-cancel").addEventListener("click", () => this.close());
-    $("ruler-form").addEventListener("keydown", (event) => {
-      if (event.key === "Escape") this.close();
-      else if (event.key === "Enter" && !event.target.matches("button")) this.finish();
-      else return;
-      event.preventDefault();
-      event.stopPropagation();
-    });
+    bindFormKeys($("ruler-form"), this);
   }
 
   get placing() {

@@ -1,6 +1,6 @@
 // Zones: drawing a polygon or a circle by clicks, their list, and their outlines on a canvas.
 
-import { $, make, renew } from "./dom.js";
+import { $, bindFormKeys, make, renew } from "./dom.js";
 import { text } from "./marks.js";
 
 const COLOUR = "#7dffb0";
@@ -18,13 +18,7 @@ export class Zones {
     $("zone-cancel").addEventListener("click", () => this.close());
     $("zone-back").addEventListener("click", () => this.setClicks(this.clicks.slice(0, -1)));
     $("zone-shape").addEventListener("change", () => this.setClicks([]));
-    $("zone-form").addEventListener("keydown", (event) => {
-      if (event.key === "Escape") this.close();
-      else if (event.key === "Enter" && !event.target.matches("button")) this.finish();
-      else return;
-      event.preventDefault();
-      event.stopPropagation();
-    });
+    bindFormKeys($("zone-form"), this);
   }
 
   get placing() {
