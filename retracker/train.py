@@ -74,6 +74,7 @@ from retracker.overrides import dotted, stated_keys
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
+from retracker.training.clock import has_ended
 from retracker.training.cost import Launch
 from retracker.training.fine_tuning import (
     UNTRAINED_STEM,
@@ -543,7 +544,7 @@ def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker
 
 
 def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
-    stopped = "" if trainer.global_step >= trainer.max_steps else " (stopped early; resume=auto goes on)"
+    stopped = "" if has_ended(trainer) else " (stopped early; resume=auto goes on)"
     scores = {
         "loss": "train/loss",
         "val AJ": "val/AJ",

@@ -19,18 +19,22 @@ class ByTheClock(pl.Callback):
         self.elapsed_s = 0.0
         self._began = 0.0
 
+    @property
+    def is_over(self) -> bool:
+        return self.elapsed_s >= self.limit_s
+
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         self._began = monotonic() - self.elapsed_s
         schedule = trainer.lr_scheduler_configs[0].scheduler
         schedule.lr_lambdas = [self._hurried(factor) for factor in schedule.lr_lambdas]
         for group, factor in zip(schedule.optimizer.param_groups, schedule.lr_lambdas, strict=True):
             group["lr"] = group["initial_lr"] * factor(trainer.global_step)
-        trainer.should_stop |= self.elapsed_s >= self.limit_s
+        trainer.should_stop |= self.is_over
 
     def on_before_optimizer_step(self, trainer, pl_module, optimizer) -> None:
         # All ranks go by the first one's clock, or their weights would drift apart.
         self.elapsed_s = trainer.strategy.broadcast(monotonic() - self._began)
-        trainer.should_stop |= self.elapsed_s >= self.limit_s
+        trainer.should_stop |= self.is_over
 
     def state_dict(self) -> dict[str, float]:
         return {"elapsed_s": self.elapsed_s}
@@ -40,3 +44,9 @@ class ByTheClock(pl.Callback):
 
     def _hurried(self, factor: Callable[[float], float]) -> Callable[[int], float]:
         return lambda step: factor(max(step, self.total_steps * self.elapsed_s / self.limit_s))
+
+
+def has_ended(trainer: pl.Trainer) -> bool:
+    """Whether a run has had all its steps, or all its minutes."""
+    is_time_up = any(isinstance(each, ByTheClock) and each.is_over for each in trainer.callbacks)
+    return is_time_up or trainer.global_step >= trainer.max_steps

@@ -21,6 +21,7 @@ import torch
 
 from retracker.host import num_granted_cores, revision
 from retracker.media.files import write_text
+from retracker.training.clock import has_ended
 from retracker.training.module import of_all_ranks, step_size
 from retracker.training.summary import FORMAT, RECORD, read_record, write_summary
 
@@ -65,8 +66,7 @@ class RunRecord(pl.Callback):
             self._write(trainer, self._record)
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        finished = trainer.global_step >= trainer.max_steps
-        self._end(trainer, "finished" if finished else "stopped: before its last step")
+        self._end(trainer, "finished" if has_ended(trainer) else "stopped: before its last step")
 
     def on_exception(self, trainer, pl_module, exception) -> None:
         how = f"failed: {type(exception).__name__}: {' '.join(str(exception).split())}"

@@ -10,6 +10,7 @@ from training_runs import NO_VALIDATION, SMALL, hooks, run
 
 from retracker.checkpoint import load
 from retracker.train import main
+from retracker.training.summary import read_record
 
 OPTIM = "module.optimisation"
 FOUR_MINUTES = (
@@ -37,6 +38,11 @@ def test_the_rate_decays_within_the_minutes_however_often_the_run_is_resumed(tmp
     assert rates == pytest.approx([0.004, 0.003, 0.002, 0.001])
 
 
+def test_a_run_whose_minutes_are_over_does_not_ask_to_be_resumed(tmp_path, capsys):
+    assert main([*SMALL, *FOUR_MINUTES, f"paths.output_dir={tmp_path}"]) == 0
+    assert "trained 4 steps" in capsys.readouterr().out.splitlines()
+
+
 @pytest.fixture(scope="module")
 def two_legs(tmp_path_factory):
     weights = tmp_path_factory.mktemp("legs") / "mine.safetensors"
@@ -54,6 +60,10 @@ def setting_of_each_leg(weights, key):
 
 def test_the_record_has_the_steps_of_each_leg(two_legs):
     assert [leg["steps"] for leg in json.loads(two_legs.with_suffix(".json").read_text())] == [2, 1]
+
+
+def test_a_leg_whose_minutes_are_over_counts_as_finished(two_legs):
+    assert read_record(two_legs.parent / "mine_runs" / "leg1")["status"] == "finished"
 
 
 def test_a_leg_starts_from_the_weights_of_the_one_before(two_legs):
