@@ -17,6 +17,8 @@ davis:
     - ["`dino`", original frames, 74.3, 83.6, 92.5]
     - ["`dino`", mean of four orientations, 73.7, 83.2, 92.3]
     - ["`dino`", 256 x 256, 68.0, 78.5, 90.0]
+    - ["`small`", original frames, 73.3, 83.2, 92.7]
+    - ["`small`", mean of four orientations, 72.1, 82.5, 91.5]
     - [Lucas-Kanade, original frames, 57.6, 70.0, 76.9]
     - [Lucas-Kanade, 256 x 256, 46.0, 58.6, 80.5]
 
@@ -149,6 +151,18 @@ small_cpu:
     - ["0", "1.9", "68.0", "67.7"]
     - ["1", "1.9", "66.6", "65.9"]
     - ["2", "2.4", "66.7", "63.9"]
+
+small_legs:
+  method: >-
+    tools/train_leg.py with the arguments in weights/small.json; each leg's network is scored as in davis, on the original frames,
+    before any part is fitted, and for the last column with tracking.patches.enabled=false tracking.turning.enabled=false
+  machine: two cores of an Intel Xeon at 2.0 GHz, and of an AMD EPYC for the third leg
+  columns: [leg, "hours of a core, in all", "steps, in all", AJ, delta_avg, OA, AJ of the network alone]
+  rows:
+    - ["1", 3.5, "814", 69.9, 81.7, 88.5, 69.1]
+    - ["2", 8.2, "2,013", 70.3, 82.0, 87.3, 69.8]
+    - ["3", 12.8, "4,684", 72.5, 82.8, 90.7, 72.4]
+    - ["4, in which the learning rate decays", 15.8, "5,697", 73.3, 83.4, 92.1, 72.6]
 
 base_cpu:
   method: >-
