@@ -44,13 +44,13 @@ eight:
     python -m retracker.eval benchmark=tracks_folder on the development videos of the model card, one click;
     benchmark.keyframe_every=50 for the last column
   machine: x86 CPU
-  columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`tiny`, a keyframe every 50 frames"]
+  columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`small`", "`tiny`, a keyframe every 50 frames"]
   rows:
-    - [animals, 35 / 24, 84.7 / 3.6, 87.6 / 2.2, 99.5 / 0.3]
-    - [look-alikes, 48 / 29, 84.0 / 8.0, 86.5 / 10.4, 96.8 / 0.8]
-    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 79.2 / 5.9]
-    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 0.0]
-    - [corrections needed per 100 positions, 5.8, 1.5, 1.4, ""]
+    - [animals, 35 / 24, 84.7 / 3.6, 87.6 / 2.2, 74.4 / 9.7, 99.5 / 0.3]
+    - [look-alikes, 48 / 29, 84.0 / 8.0, 86.5 / 10.4, 78.6 / 18.3, 96.8 / 0.8]
+    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 59.4 / 4.9, 79.2 / 5.9]
+    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.2, 0.0]
+    - [corrections needed per 100 positions, 5.8, 1.5, 1.4, 1.9, ""]
 
 further:
   method: >-
