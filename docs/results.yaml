@@ -38,6 +38,7 @@ models:
   rows:
     - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, 10.4]
     - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, 2.2]
+    - ["`small`", "a ResNet-18 and the same DINOv2-S, with a wider refiner", 18.4 MB, 1.2]
 
 eight:
   method: >-
