@@ -165,6 +165,17 @@ small_legs:
     - ["3", 12.8, "4,684", 72.5, 82.8, 90.7, 72.4]
     - ["4, in which the learning rate decays", 15.8, "5,697", 73.3, 83.4, 92.1, 72.6]
 
+dino_trained:
+  method: >-
+    the commands for the refiner and the verifier of dino in maintaining.md, less the scores of dino itself; both are scored as in
+    davis, in four orientations, and on the development videos, as the mean of their three kinds
+  machine: two cores of an AMD EPYC
+  columns: [score, change from that of `dino`]
+  rows:
+    - ["AJ on the ten DAVIS videos, mean of four orientations", "-0.6"]
+    - ["right positions in the development videos, percentage points", "-4.8"]
+    - ["wrong positions in the development videos, percentage points", "-0.4"]
+
 base_cpu:
   method: >-
     python -m retracker.train +experiment=small_cpu model=base textures=videos/ total_steps=200 finish=false; its last.ckpt is
