@@ -96,8 +96,8 @@ num_workers() { # of each process: its share of the cores that the quota grants,
     echo $((spare < 1 ? 1 : spare > 8 ? 8 : spare))
 }
 if [[ "$num_gpus" -eq 0 ]]; then
-    [[ "$experiment" == @(booster|fine_tune|arena|dino|small_cpu) ]] || words+=(model=tiny)
-elif [[ "$experiment" == @(booster|self_training|parts|small_cpu|tiny_release|tiny_sprites|tiny_refiner|tiny_verifier|fine_tune|arena|dino|teacher) ]]; then
+    [[ "$experiment" == @(booster|fine_tune|arena|dino|small_cpu|small_cpu_long) ]] || words+=(model=tiny)
+elif [[ "$experiment" == @(booster|self_training|parts|small_cpu|small_cpu_long|tiny_release|tiny_sprites|tiny_refiner|tiny_verifier|fine_tune|arena|dino|teacher) ]]; then
     words+=(trainer=ddp "data.num_workers=$(num_workers "$@")")
 else
     if [[ "$experiment" == tracking ]]; then

@@ -60,6 +60,8 @@ def launch(tmp_path):
         ("dino", 8, "data", "trainer=ddp data.num_workers=8"),
         ("dino seed=1", 0, "data", "seed=1"),
         ("booster seed=1", 0, "data", "seed=1"),
+        ("small_cpu_long", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("small_cpu_long seed=1", 0, "data", "seed=1"),
     ],
 )
 def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gpus, folder, expected):
