@@ -5,11 +5,14 @@
 The same command runs the next leg, on any machine that has this file and the .json beside it.
 """
 
+import hashlib
 import json
+import signal
 import subprocess
 import sys
 from argparse import Namespace
 from collections.abc import Sequence
+from itertools import count
 from math import inf
 from pathlib import Path
 
@@ -17,6 +20,7 @@ from omegaconf import DictConfig
 
 from retracker.commands.shell import check_folder, say
 from retracker.configuration import compose_config, quoted, run_command
+from retracker.host import STOPPED, signals
 from retracker.media.files import write_text
 from retracker.options import OneLineParser
 from retracker.overrides import stated_keys
@@ -28,6 +32,7 @@ CLOCK = "retracker.training.clock.ByTheClock"
 FIRST_WARMUP = 0.1  # share of the first leg, whose layers are random
 LATER_WARMUP = 0.04  # only the optimiser's moments are new
 OWN_KEYS = ("resume", "finish", "paths.output_dir")
+UNFINISHED = "unfinished_leg.json"  # in a leg's folder, until its weights have replaced those it began with
 
 
 def main(argv: Sequence[str]) -> int:
@@ -36,9 +41,8 @@ def main(argv: Sequence[str]) -> int:
     legs = read_legs(args.weights)
     cfg = compose_config("train", args.overrides, strict=True)
     check_folder("weights", args.weights.parent)
-    folder = args.weights.with_name(f"{args.weights.stem}_runs") / f"leg{len(legs) + 1}"
+    folder = open_leg(args, len(legs) + 1)
     overrides = [*overrides_of_leg(args, cfg, legs), f"paths.output_dir={quoted(folder)}", "resume=auto"]
-    say(f"leg {len(legs) + 1} trains for {args.minutes:g} minutes in {folder}")
     if code := train([*overrides, "finish=false"]):
         return code
 
@@ -58,6 +62,7 @@ def main(argv: Sequence[str]) -> int:
     except ValueError:  # it has no DINOv2, or one that was trained
         convert(result, args.weights, half=True)
     write_text(args.weights.with_suffix(".json"), json.dumps(legs, indent=1) + "\n")
+    (folder / UNFINISHED).unlink()
     say(f"leg {len(legs)} has ended: {args.weights} has been trained for {num_steps:,} steps in all")
     return 0
 
@@ -80,14 +85,54 @@ def parse(argv: Sequence[str]) -> Namespace:
 
 
 def read_legs(weights: Path) -> list[dict]:
-    """The legs that made these weights. Raises ValueError if their record or the weights are missing."""
+    """The legs that made these weights. Raises ValueError if they lack an intact record, or it lacks them."""
     record = weights.with_suffix(".json")
     if weights.exists() != record.exists():
         raise ValueError(
             f"a further leg needs both {weights} and {record}; to begin anew, name another file, "
             "and give any weights to start from as ckpt="
         )
-    return json.loads(record.read_bytes()) if record.exists() else []
+    if not record.exists():
+        return []
+    try:
+        legs = json.loads(record.read_bytes())
+        is_intact = sum(leg["steps"] for leg in legs) > 0
+    except (ValueError, TypeError, KeyError):
+        is_intact = False
+    if not is_intact:
+        raise ValueError(
+            f"{record}: does not list the steps of the earlier legs; restore it, or name another file, "
+            f"and start from ckpt={quoted(weights)}"
+        )
+    return legs
+
+
+def open_leg(args: Namespace, number: int) -> Path:
+    """The folder in which a leg from these very weights was interrupted, or else a new one.
+
+    Raises ValueError if ``--last`` has changed since, because the minutes that have passed had another rate.
+    """
+    start = hashlib.sha256(args.weights.read_bytes()).hexdigest() if args.weights.exists() else None
+    runs = args.weights.with_name(f"{args.weights.stem}_runs")
+    for attempt in count(1):
+        folder = runs / (f"leg{number}" if attempt == 1 else f"leg{number}_{attempt}")
+        note = folder / UNFINISHED
+        begun = json.loads(note.read_bytes()) if note.exists() else None
+        if not folder.exists() or (begun and begun["start"] == start):
+            break
+
+    if begun and any(folder.glob("checkpoints/*.ckpt")):
+        if begun["last"] != args.last:
+            raise ValueError(
+                f"leg {number} was begun {'with' if begun['last'] else 'without'} --last; "
+                f"repeat its command to end it, or remove {folder} to begin it anew"
+            )
+        say(f"leg {number} goes on in {folder}, for what is left of {args.minutes:g} minutes")
+    else:
+        folder.mkdir(parents=True, exist_ok=True)
+        write_text(note, json.dumps({"start": start, "last": args.last}))
+        say(f"leg {number} trains for {args.minutes:g} minutes in {folder}")
+    return folder
 
 
 def overrides_of_leg(args: Namespace, cfg: DictConfig, legs: Sequence[dict]) -> list[str]:
@@ -113,7 +158,23 @@ def overrides_of_leg(args: Namespace, cfg: DictConfig, legs: Sequence[dict]) -> 
 
 def train(overrides: Sequence[str]) -> int:
     """Train in a process of its own, since Lightning repeats its command line for each further device."""
-    return subprocess.call([sys.executable, "-m", "retracker.train", *overrides])
+    code = run_with_signals([sys.executable, "-m", "retracker.train", *overrides])
+    if code == STOPPED:
+        say("the leg was stopped; the same command goes on with it")
+    return code
+
+
+def run_with_signals(command: Sequence[str]) -> int:
+    """The exit code of a program that is passed a queue's signals, and has the time to answer them."""
+    process = subprocess.Popen(command)
+    handlers = {signal.SIGINT: signal.signal(signal.SIGINT, signal.SIG_IGN)}  # Ctrl-C reaches both
+    for number in signals("SIGTERM", "SIGUSR1"):
+        handlers[number] = signal.signal(number, lambda received, _: process.send_signal(received))
+    try:
+        return process.wait()
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
 
 if __name__ == "__main__":

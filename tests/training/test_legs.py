@@ -1,6 +1,9 @@
 """A training in legs, each of which is bounded by the clock."""
 
 import json
+import shutil
+import signal
+import sys
 from itertools import count
 
 import pytest
@@ -9,6 +12,7 @@ from omegaconf import OmegaConf
 from training_runs import NO_VALIDATION, SMALL, hooks, run
 
 from retracker.checkpoint import load
+from retracker.host import STOPPED
 from retracker.train import main
 from retracker.training.summary import read_record
 
@@ -18,6 +22,8 @@ FOUR_MINUTES = (
     *("total_steps=100", NO_VALIDATION, f"{OPTIM}.optimizer.lr=0.004"),
     *(f"{OPTIM}.schedule.warmup_share=0", f"{OPTIM}.schedule.final=0"),
 )
+LEG = [word for word in SMALL if word != "finish=false"]
+LEG += [NO_VALIDATION, "part=[steerer]", "part.steerer.num_angles=4", "~selection"]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -43,13 +49,15 @@ def test_a_run_whose_minutes_are_over_does_not_ask_to_be_resumed(tmp_path, capsy
     assert "trained 4 steps" in capsys.readouterr().out.splitlines()
 
 
+def leg(weights, *options):
+    return train_leg.main([str(weights), *options, *LEG])
+
+
 @pytest.fixture(scope="module")
 def two_legs(tmp_path_factory):
     weights = tmp_path_factory.mktemp("legs") / "mine.safetensors"
-    words = [word for word in SMALL if word != "finish=false"]
-    words += [NO_VALIDATION, "part=[steerer]", "part.steerer.num_angles=4", "~selection"]
     for options in (["--minutes=2"], ["--minutes=1", "--last"]):
-        assert train_leg.main([str(weights), *options, *words]) == 0
+        assert leg(weights, *options) == 0
     return weights
 
 
@@ -58,8 +66,12 @@ def setting_of_each_leg(weights, key):
     return [OmegaConf.select(OmegaConf.load(file), key) for file in files]
 
 
+def steps_of_each_leg(weights):
+    return [each["steps"] for each in json.loads(weights.with_suffix(".json").read_text())]
+
+
 def test_the_record_has_the_steps_of_each_leg(two_legs):
-    assert [leg["steps"] for leg in json.loads(two_legs.with_suffix(".json").read_text())] == [2, 1]
+    assert steps_of_each_leg(two_legs) == [2, 1]
 
 
 def test_a_leg_whose_minutes_are_over_counts_as_finished(two_legs):
@@ -86,3 +98,60 @@ def test_weights_that_no_leg_has_made_are_not_replaced(tmp_path):
     (tmp_path / "mine.safetensors").touch()
     with pytest.raises(ValueError, match="ckpt="):
         train_leg.main([str(tmp_path / "mine.safetensors"), "--minutes=1"])
+
+
+@pytest.mark.parametrize("text", ["", "[]", "[{}]", "null", '{"steps": 3}', '[{"steps": "3"}]'])
+def test_a_damaged_record_is_named(tmp_path, text):
+    (tmp_path / "mine.safetensors").touch()
+    (tmp_path / "mine.json").write_text(text)
+    with pytest.raises(ValueError, match=r"mine\.json: does not list"):
+        leg(tmp_path / "mine.safetensors", "--minutes=1")
+
+
+def test_a_training_that_begins_anew_does_not_resume_a_leg_that_has_ended(two_legs, tmp_path):
+    shutil.copytree(two_legs.with_name("mine_runs"), tmp_path / "mine_runs")
+    leg(tmp_path / "mine.safetensors", "--minutes=1")
+    assert steps_of_each_leg(tmp_path / "mine.safetensors") == [1]
+
+
+@pytest.fixture
+def interrupted(tmp_path):
+    """The name of weights whose first leg was stopped after two of its three minutes."""
+    weights = tmp_path / "mine.safetensors"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(train_leg, "train", lambda words: main([*words, "trainer.max_steps=2"]) or STOPPED)
+        assert leg(weights, "--minutes=3") == STOPPED
+    return weights
+
+
+def test_an_interrupted_leg_goes_on_where_it_was(interrupted):
+    leg(interrupted, "--minutes=3")
+    starts = read_record(interrupted.parent / "mine_runs" / "leg1")["starts"]
+    assert [(start["first_step"], start["last_step"]) for start in starts] == [(0, 2), (2, 3)]
+
+
+def test_an_interrupted_leg_cannot_become_the_last(interrupted):
+    with pytest.raises(ValueError, match="begun without --last"):
+        leg(interrupted, "--minutes=1", "--last")
+
+
+def test_a_leg_that_began_from_other_weights_is_not_resumed(tmp_path):
+    args = train_leg.parse([str(tmp_path / "mine.safetensors"), "--minutes=1"])
+    folders = []
+    for content in (b"one", b"another", b"one"):
+        args.weights.write_bytes(content)
+        folders.append(train_leg.open_leg(args, 2).name)
+    assert folders == ["leg2", "leg2_2", "leg2"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such signals")
+def test_the_training_gets_a_signal_that_only_the_tool_was_sent(monkeypatch):
+    wait = train_leg.subprocess.Popen.wait
+
+    def signalled_wait(process):
+        signal.raise_signal(signal.SIGTERM)
+        return wait(process)
+
+    monkeypatch.setattr(train_leg.subprocess.Popen, "wait", signalled_wait)
+    code = train_leg.run_with_signals([sys.executable, "-c", "import time; time.sleep(60)"])
+    assert code == -signal.SIGTERM
