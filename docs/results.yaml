@@ -32,7 +32,9 @@ davis_others:
     - ["`dino-v1`", 68.9]
 
 models:
-  method: python tools/benchmark.py --ckpt NAME --table, for 100 points in 640 x 480 pixels, frame by frame
+  method: >-
+    python tools/benchmark.py --ckpt NAME --table, for 100 points in 640 x 480 pixels, frame by frame;
+    small is from a separate run of that one cell
   machine: two otherwise idle cores of an Intel Xeon at 2.0 GHz; the median of three runs
   columns: [weights, network, file, frames/s]
   rows:
@@ -167,14 +169,14 @@ small_legs:
 
 dino_trained:
   method: >-
-    the commands for the refiner and the verifier of dino in maintaining.md, less the scores of dino itself; both are scored as in
-    davis, in four orientations, and on the development videos, as the mean of their three kinds
+    the scores of mean.safetensors, from the commands for the refiner of dino in maintaining.md, less those of dino on the same
+    machine; both are scored as in davis, in four orientations, and on the development videos, as the mean of their three kinds
   machine: two cores of an AMD EPYC
   columns: [score, change from that of `dino`]
   rows:
     - ["AJ on the ten DAVIS videos, mean of four orientations", "-0.6"]
-    - ["right positions in the development videos, percentage points", "-4.8"]
-    - ["wrong positions in the development videos, percentage points", "-0.4"]
+    - ["right positions in the development videos, percentage points", "-4.4"]
+    - ["wrong positions in the development videos, percentage points", "-0.1"]
 
 base_cpu:
   method: >-
