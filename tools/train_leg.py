@@ -5,7 +5,6 @@
 The same command runs the next leg, on any machine that has this file and the .json beside it.
 """
 
-import hashlib
 import json
 import signal
 import subprocess
@@ -22,6 +21,7 @@ from retracker.commands.shell import check_folder, say
 from retracker.configuration import compose_config, quoted, run_command
 from retracker.host import STOPPED, signals
 from retracker.media.files import write_text
+from retracker.media.tracked_images import checksum_of
 from retracker.options import OneLineParser
 from retracker.overrides import stated_keys
 from retracker.training.summary import TRACKER, read_record
@@ -32,7 +32,7 @@ CLOCK = "retracker.training.clock.ByTheClock"
 FIRST_WARMUP = 0.1  # share of the first leg, whose layers are random
 LATER_WARMUP = 0.04  # only the optimiser's moments are new
 OWN_KEYS = ("resume", "finish", "paths.output_dir")
-UNFINISHED = "unfinished_leg.json"  # in a leg's folder, until its weights have replaced those it began with
+UNFINISHED = "unfinished_leg.json"  # lies in a leg's folder until the leg has ended
 
 
 def main(argv: Sequence[str]) -> int:
@@ -85,7 +85,7 @@ def parse(argv: Sequence[str]) -> Namespace:
 
 
 def read_legs(weights: Path) -> list[dict]:
-    """The legs that made these weights. Raises ValueError if they lack an intact record, or it lacks them."""
+    """The legs that made these weights. Raises ValueError if a file is missing, or the record damaged."""
     record = weights.with_suffix(".json")
     if weights.exists() != record.exists():
         raise ValueError(
@@ -110,9 +110,9 @@ def read_legs(weights: Path) -> list[dict]:
 def open_leg(args: Namespace, number: int) -> Path:
     """The folder in which a leg from these very weights was interrupted, or else a new one.
 
-    Raises ValueError if ``--last`` has changed since, because the minutes that have passed had another rate.
+    Raises ValueError if ``--last`` has changed, since a leg cannot change its schedule halfway.
     """
-    start = hashlib.sha256(args.weights.read_bytes()).hexdigest() if args.weights.exists() else None
+    start = checksum_of(args.weights)  # empty before the first leg
     runs = args.weights.with_name(f"{args.weights.stem}_runs")
     for attempt in count(1):
         folder = runs / (f"leg{number}" if attempt == 1 else f"leg{number}_{attempt}")
@@ -165,7 +165,7 @@ def train(overrides: Sequence[str]) -> int:
 
 
 def run_with_signals(command: Sequence[str]) -> int:
-    """The exit code of a program that is passed a queue's signals, and has the time to answer them."""
+    """Run a command, pass a queue's signals on to it, and wait for its exit code."""
     process = subprocess.Popen(command)
     handlers = {signal.SIGINT: signal.signal(signal.SIGINT, signal.SIG_IGN)}  # Ctrl-C reaches both
     for number in signals("SIGTERM", "SIGUSR1"):
