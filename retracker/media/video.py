@@ -370,7 +370,7 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     name = str(existing_file(path).resolve())
     try:
         form = "mjpeg" if _holds_several_jpegs(Path(name)) else None
-        with av.open(name, format=form, metadata_errors="replace") as container:  # tags come in any encoding
+        with _container(name, form) as container:
             if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
@@ -391,6 +391,13 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
 
 
+def _container(name: str, form: str | None = None) -> InputContainer:
+    """Open a file whose tags may come in any encoding. From version 19 on, PyAV has no option for that."""
+    if int(av.__version__.partition(".")[0]) >= 19:
+        return av.open(name, format=form)
+    return av.open(name, format=form, metadata_errors="replace")
+
+
 def _holds_several_jpegs(path: Path) -> bool:
     """Whether a file that FFmpeg would take for one photograph, by its name, is a stream of them."""
     if path.suffix.lower() not in (".jpg", ".jpeg"):
@@ -402,7 +409,7 @@ def _holds_several_jpegs(path: Path) -> bool:
 
 def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
     """The stream that moves, if only one does; else that marked as default, or the largest."""
-    with av.open(name, metadata_errors="replace") as ahead:
+    with _container(name) as ahead:
         packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
         count = Counter(packet.stream_index for packet in packets if packet.size)
 

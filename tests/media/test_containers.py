@@ -230,6 +230,13 @@ def test_tags_in_another_encoding_do_not_matter(tmp_path):
     assert np.array_equal(grey(path), GREY)
 
 
+def test_pyav_19_is_not_given_the_option_that_it_lacks(tmp_path, monkeypatch):
+    path, open_file = encode(tmp_path / "a.avi", GREY, "gray"), av.open
+    monkeypatch.setattr(av, "__version__", "19.2.0")
+    monkeypatch.setattr(av, "open", lambda name, format: open_file(name, format=format))
+    assert np.array_equal(grey(path), GREY)
+
+
 @pytest.mark.parametrize("colours", [{"colorspace": 8}, {"colorspace": 10}, {"color_trc": 9}])
 def test_colours_that_ffmpeg_does_not_convert_are_read_as_usual_ones(tmp_path, colours):
     assert np.abs(grey(encode(tmp_path / "a.mkv", GREY, "yuv420p", **colours)) - GREY.astype(int)).max() <= 2
