@@ -1,7 +1,6 @@
 """What is no label is refused: a spreadsheet's summary rows, and files of unknown formats."""
 
 import zipfile
-from functools import partial
 
 import h5py
 import numpy as np
@@ -35,27 +34,13 @@ def read(tmp_path):
     return read_rows
 
 
-@pytest.mark.parametrize("statistic", [np.mean, np.sum, np.median, np.min, np.max, partial(np.std, ddof=1)])
-def test_a_summary_is_known_by_its_numbers(read, statistic):
-    with pytest.raises(ValueError, match="line 22: the row 'keskiarvo' holds the .* of lines 2 to 21"):
-        read([*clicks(5), summary("keskiarvo", statistic, clicks(5))])
+@pytest.mark.parametrize("statistic", [np.mean, np.median, np.min, np.max])
+def test_a_point_that_is_computed_from_the_others_is_a_query(read, statistic):
+    assert len(read([*clicks(1), summary("centre", statistic, clicks(1))]).queries) == 5
 
 
-@pytest.mark.parametrize("header", ["name,t,x,y", "note,t,x,y", "individual,t,x,y"])
-def test_the_mean_of_a_single_frame_is_refused(read, header):
-    with pytest.raises(ValueError, match="line 6: .* holds the mean"):
-        read([*clicks(1), summary("keskiarvo", np.mean, clicks(1))], header)
-
-
-def test_a_summary_above_the_rows_is_refused(read):
-    with pytest.raises(ValueError, match="line 2: .* holds the sum"):
-        read([summary("yhteensä", np.sum, clicks(3)), *clicks(3)])
-
-
-def test_a_subtotal_of_each_part_is_refused(read):
-    groups = [clicks(5)[n::4] for n in range(4)]
-    with pytest.raises(ValueError, match="line 7: .* holds the mean of lines 2 to 6"):
-        read([row for group in groups for row in (*group, summary("keskiarvo", np.mean, group))])
+def test_a_point_may_be_called_mean_in_a_later_column(read):
+    assert read([(0, 1, 2, "nose"), (0, 3, 4, "mean")], "t,x,y,name").names == ("nose", "mean")
 
 
 def test_an_average_below_each_frame_is_refused(read):
@@ -77,12 +62,6 @@ def test_fijis_summary_is_refused(read):
 def test_the_centre_of_an_arena_is_a_point(read):
     corners = [(f"corner{x}{y}", 0, x, y) for x in (0, 90) for y in (0, 50)]
     assert len(read([*corners, ("centre", 0, 45, 25)]).queries) == 5
-
-
-@pytest.mark.parametrize("seed", range(20))
-def test_a_part_that_is_labelled_once_is_no_summary(read, seed):
-    rows = [*clicks(1 + seed % 4, seed), ("lever", *clicks(1, seed + 100)[0][1:])]
-    assert len(read(rows).queries) == len(rows)
 
 
 def unknown(folder, kind):

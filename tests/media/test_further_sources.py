@@ -293,3 +293,8 @@ def test_a_layer_with_likelihoods_may_have_a_column_individual(tmp_path):
 @pytest.mark.parametrize(("columns", "is_said"), [("id,size", True), ("id,likelihood", False)])
 def test_a_column_id_that_is_not_read_is_named(tmp_path, columns, is_said):
     assert ("without its column id" in layer_of_two_animals(tmp_path, columns).description) == is_said
+
+
+def test_a_video_that_only_the_first_row_names_is_that_of_all(tmp_path):
+    source = table(tmp_path / "all.csv", "5,5,1,a.mp4", "5,5,2,", header="X,Y,Slice,video")
+    assert len(read_labels(source, film(tmp_path / "a.mp4")).queries) == 2

@@ -75,7 +75,10 @@ def test_only_a_slice_that_is_called_like_an_image_of_its_folder_is_taken_for_it
 
 @pytest.mark.parametrize(
     ("rows", "words"),
-    [(["images:2,1,", "images:7,2,"], "'images:7' is no image"), ([",1,a.mp4", ",2,"], "names no video")],
+    [
+        (["images:2,1,", "images:7,2,"], "'images:7' is no image"),
+        ([",1,a.mp4", ",2,", ",3,b.mp4"], "names no video"),
+    ],
 )
 def test_a_row_without_its_image_or_video_is_refused(tmp_path, rows, words):
     with pytest.raises(ValueError, match=f"line 3: {words}"):

@@ -185,9 +185,7 @@ def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = 
     if not finite.all():
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
-    texts = [cells for name, cells in table.texts.items() if name not in IMAGES]
-    words = [tuple(cells[n] for cells in texts) for n in range(len(rows))]
-    refuse_summary(path, table.lines.tolist(), np.pad(rows, ((0, 0), (3 - len(columns), 0))), words)
+    refuse_summary(path, zip(table.lines.tolist(), table.texts.get(table.names[0], ()), strict=False))
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"

@@ -21,8 +21,9 @@ def videos_of_rows(
 ) -> tuple[list[StoredVideo], str]:
     """Find each row's video in a column that was added to a program's table, or else give nameless ones.
 
-    Returns a remark on such a column that is not read, too. Raises ValueError if only some rows fill it.
-    ``individual`` is the place of the column of animals, if that has a heading of its own.
+    Returns a remark on such a column that is not read, too. Raises ValueError if it names several
+    videos, and leaves a row without. ``individual`` is the place of the column of animals, if that has a
+    heading of its own.
     """
     columns = map(sheet.find, (VIDEO, *FILES))
     column = next((one for one in columns if any(row.text(one) for row in rows)), None)
@@ -35,6 +36,8 @@ def videos_of_rows(
     are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).removesuffix(".0").isdecimal())
     if not (are_names or any(is_video(Path(cell)) for cell in videos)):
         return nameless, f"without its column {heading} ({listed(videos)}), which names no video file"
+    if "" in cells and len(videos) == 1:
+        return [*videos.values()] * len(rows), f"with the rows that name no video as those of {min(videos)}"
     if "" in cells:
         raise rows[cells.index("")].mistake(f"names no video; fill the column {heading} in every row")
     return [videos[cell] for cell in cells], ""

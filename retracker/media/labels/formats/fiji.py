@@ -8,8 +8,6 @@ from math import inf, isnan, nan
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, members_of, optional, starts_with
@@ -104,9 +102,8 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     frame, area, name = sheet.find("frame", "slice"), sheet.find("area"), sheet.find("name")
     title, individual = sheet.find("label"), sheet.find("individual")
     rows = list(sheet.rows())
-    numbers = [(0 if frame is None else row.number(frame), row.number(x), row.number(y)) for row in rows]
-    words = [(row.text(name), row.text(title)) for row in rows]  # Results > Summarize names its rows there
-    refuse_summary(sheet.path, [row.line for row in rows], np.array(numbers, float).reshape(-1, 3), words)
+    # Results > Summarize names its rows in the column Label.
+    refuse_summary(sheet.path, ((row.line, row.text(place)) for row in rows for place in (0, title)))
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = parts_of([row.text(name) for row in rows], animals)
     videos, unread = videos_of_rows(sheet, rows)

@@ -36,7 +36,7 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.stored_pixels import as_stored
-from retracker.media.labels.summaries import refuse_named_summary
+from retracker.media.labels.summaries import refuse_summary
 from retracker.media.text_tables import Row, Sheet
 
 PACKAGE = "sleap_io", "sleap-io"
@@ -295,7 +295,7 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
     path, number = sheet.find("video_path"), sheet.find("video_idx")
     individuals = tuple(dict.fromkeys(row.text(track) for row in sheet.rows()))
     analysed = _video_in_name(sheet.path)
-    refuse_named_summary(sheet, track)
+    refuse_summary(sheet.path, ((row.line, row.text(track)) for row in sheet.rows()))
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():

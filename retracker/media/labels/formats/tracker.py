@@ -22,7 +22,7 @@ from retracker.media.labels.records import (
     listed,
     other_length,
 )
-from retracker.media.labels.summaries import refuse_named_summary
+from retracker.media.labels.summaries import refuse_summary
 from retracker.media.resizing import Size
 from retracker.media.sources import VideoFile
 from retracker.media.text_tables import Sheet
@@ -179,7 +179,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
         raise sheet.mistake(f"Tracker's t, x and y are seconds and lengths along its own axes: {hint}")
     if len(xs) > 1 and columns.count("t") == 1 and columns.index("t") > xs[0]:
         raise sheet.mistake("expected t first; if columns were moved, the names above them may not fit")
-    refuse_named_summary(sheet, 0)
+    refuse_summary(sheet.path, ((row.line, row.text(0)) for row in sheet.rows()))
     names = _titles(sheet.above, len(xs))
     tracks = list(zip(names, frames * (len(xs) // len(frames)), xs, ys, strict=True))
     labels = (
