@@ -1,4 +1,4 @@
-"""What is said about the labelled bodies as a whole: their sizes, their parts' names, and their sides."""
+"""What is said about the labelled bodies as a whole: their sizes, their sides, and copies among them."""
 
 from collections.abc import Iterator
 from itertools import combinations
@@ -7,12 +7,10 @@ import numpy as np
 from jaxtyping import Complex
 
 from retracker.detection.body import MAX_RESIZE, Body, as_complex
-from retracker.detection.label_checks import MIN_FRAMES
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.media.labels.records import listed
 
 BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera
-SAME_LENGTHS, SAME_PX = 0.03, 5.0  # between two labels of one part, at most: in body lengths, and in pixels
 TWIN_LENGTHS = 0.1  # body lengths within which all parts of two animals cannot well lie on each other
 ACROSS = 0.7  # sine of the angle to the body's axis, from which a pair of parts lies on its two sides
 MIXED_SHARE = 0.2  # of the animals whose sides are exchanged, from which that is more than a slip
@@ -26,27 +24,10 @@ def remarks_on_bodies(labels: LabelledFrames, body: Body) -> list[str]:
     animals = np.concatenate([as_complex(frame.points) for frame in frames])
     places = [frame.name for frame in frames for _ in frame.points]
     return [
-        *_of_doubled_parts(animals, labels.parts, body),
         *_of_doubled_animals(frames, body),
         *_of_sides(animals, places, labels.parts, body),
         *_of_sizes(animals[:: 1 + len(animals) // MAX_MEASURED], body),
     ]
-
-
-def _of_doubled_parts(animals: Animals, parts: tuple[str, ...], body: Body) -> Iterator[str]:
-    """One part may have got two names in two sources, which label the same frames or different ones."""
-    limit = min(SAME_PX, SAME_LENGTHS * body.length * abs(body.turn))
-    is_known = np.isfinite(animals)
-    is_common = is_known.sum(0) >= MIN_FRAMES
-    alike, apart = [], []
-    for n, part in enumerate(parts):
-        farthest = np.fmax.reduce(abs(animals - animals[:, n, None]), axis=0)
-        never_meet = np.isnan(farthest) & is_common & is_common[n]
-        alike += [f"{part} and {parts[other]}" for other in np.flatnonzero(farthest < limit) if other > n]
-        apart += [f"{part} and {parts[other]}" for other in np.flatnonzero(never_meet) if other > n]
-    for pairs, how in ((alike, "lie on each other"), (apart, "are never labelled together")):
-        if pairs:
-            yield f"Some parts {how} ({listed(pairs)}). If two are one part, call it the same everywhere."
 
 
 def _of_doubled_animals(frames: list[LabelledFrame], body: Body) -> Iterator[str]:

@@ -19,13 +19,13 @@ from retracker.detection.animals import (
 from retracker.detection.distinct_frames import DistinctFrames
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
-from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
+from retracker.detection.landmarks import still_parts
 from retracker.detection.merging import Frame, Statement, merged
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.moved import SearchedFolder
-from retracker.media.labels.naming import NOTHING, Known, UnclearName, folded, identified, repeated_bodies
+from retracker.media.labels.naming import NOTHING, Known, UnclearName, folded, identified
 from retracker.media.labels.records import (
     MAX_LISTED,
     Edges,
@@ -102,11 +102,6 @@ def read_labelled_frames(
     remarks += frames.remarks() + _unused_video(given, frames, empty_frames) + _unread_work(sources)
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
-    if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
-        labels = labels.with_remarks(
-            f"A body is named once for each of {listed(words)}, but all are learnt as one. If these "
-            "are several animals, and not views of one, give each label its individual."
-        )
     labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
 
@@ -161,26 +156,14 @@ def _with_landmarks(
     still, is_sure = still_parts(labels)
     still = _new_parts(still, known)
     if still and is_sure and landmarks is None:
-        labels = _laid_out(frames, known, (), still, may_guess=may_guess).with_remarks(
+        return _laid_out(frames, known, (), still, may_guess=may_guess).with_remarks(
             f"Points that stay in place while the animal moves are learnt as landmarks ({counted(still)}). "
             "If they are parts of the animal, add --landmarks none."
         )
-    elif still:
+    if still:
         return labels.with_remarks(
             f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
             "of the animal; if they belong to none, name them as landmarks (--landmarks)."
-        )
-    if distant := _new_parts(distant_parts(labels), known):
-        labels = labels.with_remarks(
-            f"Some points with few labels lie far from the others ({counted(distant)}). They are learnt as "
-            "parts of the animal, which enlarges its crops; if they belong to none, name them as landmarks "
-            "(--landmarks)."
-        )
-    if groups := independent_groups(labels):
-        return labels.with_remarks(
-            f"These groups of points move independently, but are learnt as one body: "
-            f"{listed(f'({listed(group)})' for group in groups)}. If they are several animals, give each "
-            "label its individual; name points of no animal as landmarks (--landmarks)."
         )
     return labels
 

@@ -5,10 +5,8 @@ Learnt as one body with them, the animal would be a few pixels in a crop of the 
 
 import numpy as np
 from jaxtyping import Complex, Float
-from scipy.sparse.csgraph import connected_components
 
 from retracker.detection.body import as_complex, as_xy, known_mean
-from retracker.detection.label_checks import MIN_FRAMES
 from retracker.detection.labelled_frames import LabelledFrames
 from retracker.results.animals import lengths_of
 
@@ -19,8 +17,6 @@ ROAMS = 0.75  # from this on, they may be an animal of their own
 CROSSES = 0.25  # of the image's side: the travel of what crosses the image
 STEADY = 0.7  # mean resultant length of headings that keep to one side; an even half circle has 0.64
 ENCLOSED = 0.9  # share of the frames in which an animal is inside the box around its arena's points
-INDEPENDENT = 0.08  # body lengths by which the distance of two groups usually differs from its median
-MAX_MEASURED = 50  # animals whose distances are measured
 MAX_COMPARED = 30  # parts with which one is compared
 
 
@@ -54,35 +50,6 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
     )
     is_of_each_animal = _gap_between_animals(points[..., is_still]) > STILL * length
     return still, bool(travel_px >= ROAMS * length and is_free and not is_of_each_animal)
-
-
-def distant_parts(labels: LabelledFrames) -> list[str]:
-    """Find the parts that have too few labels to tell how they move, and lie a body length off the animal."""
-    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
-    is_rare = np.isfinite(animals).sum(0) < MIN_FRAMES
-    bodies = animals[:, ~is_rare]
-    if bodies.shape[1] < 2 or not (length := np.median(lengths_of(bodies))):
-        return []
-    gaps = {n: np.fmin.reduce(abs(bodies - animals[:, n, None]), axis=None) for n in np.flatnonzero(is_rare)}
-    return [labels.parts[n] for n, gap in gaps.items() if gap > length]
-
-
-def independent_groups(labels: LabelledFrames) -> list[list[str]]:
-    """Group the parts if they do not move as one body, as those of two animals do; else there is no group."""
-    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
-    animals = animals[:: 1 + len(animals) // MAX_MEASURED]
-    distances = np.ma.masked_invalid(abs(animals[:, :, None] - animals[:, None]))  # K P P
-    usual = np.ma.median(distances, axis=0)
-    # Animals may also differ in size, which shows in the distance of each part from its nearest neighbour.
-    neighbours = np.arange(len(usual)), np.ma.masked_equal(usual, 0).argmin(1)
-    sizes = np.ma.median((distances / usual)[:, neighbours[0], neighbours[1]], axis=1)[:, None, None]
-    plain, scaled = (np.ma.median(abs(each - usual), axis=0) for each in (distances, distances / sizes))
-    variation = np.minimum(plain.filled(np.inf), scaled.filled(np.inf))
-    is_rigid = variation <= INDEPENDENT * usual.filled(0).max()
-    is_rigid |= distances.count(0) < MIN_FRAMES
-    count, groups = connected_components(is_rigid, directed=False)
-    parts = np.array(labels.parts)
-    return [parts[groups == n].tolist() for n in range(count)] if count > 1 else []
 
 
 def _is_still(part: int, points: Complex[np.ndarray, "F A P"], views: list[list[int]]) -> bool:

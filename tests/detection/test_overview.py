@@ -12,7 +12,6 @@ from retracker.__main__ import main
 from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import read_image
-from retracker.media.labels.naming import repeated_bodies
 from retracker.media.video import write_video
 
 PARTS = {"nose": 16, "leftear": 7 - 7j, "rightear": 7 + 7j, "tail": -16}
@@ -123,11 +122,7 @@ def test_sizes_beyond_the_limits_are_named(tmp_path, ratio, is_named):
 
 def test_a_part_with_two_names_is_named(tmp_path):
     _, remarks = planned([labels_of(mouse), labels_of(lambda t: {"snout": mouse(t)["nose"]})], tmp_path)
-    assert "lie on each other (nose and snout)" in remarks
-
-
-def two_as_one(t):
-    return mouse(t) | {f"bob_{part}": z for part, z in mouse(3 * t + 1).items()}
+    assert "learnt as two (nose and snout)" in remarks
 
 
 def renamed(**names):
@@ -135,27 +130,33 @@ def renamed(**names):
     return lambda t: {names.get(part, part) if t % 2 else part: z for part, z in mouse(t).items()}
 
 
-@pytest.mark.parametrize(
-    ("scene", "remark"),
-    [
-        (two_as_one, "move independently"),
-        (lambda t: mouse(t) if t else in_arena(t), "few labels lie far from the others (3: corner_a"),
-        (renamed(nose="snout"), "never labelled together (nose and snout)"),
-        (renamed(leftear="rightear", rightear="leftear"), "changed sides in 5 of 10"),
-    ],
-)
-def test_labels_that_do_not_fit_one_body_are_named(tmp_path, scene, remark):
-    assert remark in planned(labels_of(scene), tmp_path)[1]
+def test_sides_that_change_in_half_of_the_frames_are_named(tmp_path):
+    scene = renamed(leftear="rightear", rightear="leftear")
+    assert "changed sides in 5 of 10" in planned(labels_of(scene), tmp_path)[1]
+
+
+def with_long_tail(t):
+    return mouse(t) | {"tip": mouse(t)["tail"] + 25 * np.exp(1j * t * t)}
+
+
+def in_a_mirror(t):
+    """Two views of one animal."""
+    return {
+        f"{part}_{view}": z + shift
+        for view, shift in (("top", 0), ("bot", 45j))
+        for part, z in mouse(t).items()
+    }
+
+
+@pytest.mark.parametrize("scene", [mouse, with_long_tail, in_a_mirror, renamed(leftear="far_ear")])
+def test_ordinary_labels_get_no_remark(tmp_path, scene):
+    assert planned(labels_of(scene), tmp_path)[1] == ""
 
 
 @pytest.mark.parametrize(("shift_px", "is_named"), [(1, True), (10, False)])
 def test_an_animal_that_is_labelled_twice_is_named(tmp_path, shift_px, is_named):
     copy = [one._replace(x=one.x + shift_px) for one in labels_of(mouse) if one.frame == 3]
     assert ("learnt as two (arena, frame 3)" in planned(labels_of(mouse) + copy, tmp_path)[1]) == is_named
-
-
-def test_ordinary_labels_get_no_remark(tmp_path):
-    assert planned(labels_of(mouse), tmp_path)[1] == ""
 
 
 def test_corners_that_are_labelled_in_two_frames_are_no_parts():
@@ -243,32 +244,8 @@ def test_the_overview_says_where_a_sources_frames_were_read(tmp_path):
     assert f"  in {tmp_path}: a.mp4" in planned(tmp_path / "a.csv", tmp_path)[0].lines
 
 
-@pytest.mark.parametrize(
-    ("patterns", "is_said"),
-    [
-        (["black_{}", "white_{}"], True),
-        (["{}_1", "{}_2"], True),
-        (["{}1", "{}2"], True),
-        (["{}", "{}_2"], True),
-        (["front_{}tip", "hind_{}tip"], False),
-    ],
-)
-def test_a_body_that_is_named_twice_may_be_two_animals(patterns, is_said):
-    def pair(t):
-        return {one.format(part): z + 9 * n for n, one in enumerate(patterns) for part, z in mouse(t).items()}
-
-    assert (
-        "named once for each"
-        in " ".join(read_labelled_frames([labels_of(lambda t: pair(t) | {"ball": 30 * t + 9j})]).remarks)
-    ) == is_said
-
-
 @pytest.mark.parametrize("gap", [0, 60])
 def test_a_still_part_that_another_animal_has_elsewhere_is_no_landmark(gap):
     ann = labels_of(lambda t: mouse(t) | {"foot": 9 + 9j}, "ann")
     bob = labels_of(lambda t: mouse(t + 1) | ({} if t else {"foot": 9 + gap + 9j}), "bob")
     assert ("foot" in read_labelled_frames([ann + bob]).parts) == bool(gap)
-
-
-def test_the_numbered_segments_of_an_insect_are_no_second_body():
-    assert not repeated_bodies(["head", "thorax1", "thorax2", "wing1", "wing2", "leg1", "leg2"])

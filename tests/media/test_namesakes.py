@@ -105,15 +105,6 @@ def test_images_that_may_have_been_renumbered_are_reported(tmp_path):
     assert "renumbered" in " ".join(read_labelled_frames([tmp_path / "a.slp"]).remarks)
 
 
-@pytest.mark.parametrize("exists", [False, True])
-def test_rows_of_a_second_window_of_fiji_are_said_to_be_left_out(tmp_path, exists):
-    (table := tmp_path / "all.csv").write_text("Label,X,Y,Slice\na.avi,5,5,1\na-1.avi,5,5,2\n")
-    if exists:
-        film(tmp_path / "a-1.mp4")
-    description = read_labels(table, film(tmp_path / "a.mp4")).description
-    assert ("without those of a-1.avi" in description) != exists
-
-
 @pytest.mark.parametrize(("given", "is_said"), [("archive/a.mp4", True), ("a.mp4", False)])
 def test_a_video_that_none_of_several_sources_takes_is_named(tmp_path, given, is_said):
     film(tmp_path / "archive/a.mp4", 36)
@@ -121,12 +112,6 @@ def test_a_video_that_none_of_several_sources_takes_is_named(tmp_path, given, is
     sources = [sleap_project(one.with_suffix(".slp"), [(one, 1, [(None, (5, 5), (9, 9))])]) for one in videos]
     remarks = read_labelled_frames(sources, tmp_path / given).remarks
     assert ("a.mp4 is not used" in " ".join(remarks)) == is_said
-
-
-def test_a_folder_of_frames_is_not_taken_for_a_second_window(tmp_path):
-    (table := tmp_path / "all.csv").write_text("X,Y,Slice,video\n5,5,1,a\n5,5,2,a_day2\n")
-    (tmp_path / "a_day2").mkdir()
-    assert "a_day2" not in read_labels(table, film(tmp_path / "a.mp4")).description
 
 
 def test_a_given_video_with_only_negative_frames_counts_as_used(tmp_path):

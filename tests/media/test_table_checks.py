@@ -50,15 +50,11 @@ def test_a_column_of_images_names_no_video(tmp_path, video):
     assert "are used for" not in remarks_of(table(tmp_path, "file", "1.png", "2.png"), video)
 
 
-@pytest.mark.parametrize("cells", [("m1", "", "m2", ""), ("m1", "", "")])
-def test_merged_cells_of_animals_are_refused(tmp_path, video, cells):
-    with pytest.raises(ValueError, match="line 3: has no individual"):
-        remarks_of(table(tmp_path, "individual", *cells), video)
-
-
-def test_landmarks_may_have_an_empty_individual(tmp_path, video):
-    source = table(tmp_path, "individual", "m1", "m1", "", "")
-    assert read_labelled_frames([source], video, landmarks=["c", "d"]).parts == ("a", "b")
+@pytest.mark.parametrize("parts", [("a",), ("a", "b")])
+def test_landmarks_may_have_an_empty_individual(tmp_path, video, parts):
+    source = table(tmp_path, "individual", *["m1"] * len(parts), "", "")
+    landmarks = list("abcd"[len(parts) :][:2])
+    assert read_labelled_frames([source], video, landmarks=landmarks).parts == parts
 
 
 @pytest.mark.parametrize(("first", "is_named"), [(0, False), (1, True), (100, False)])
@@ -74,6 +70,5 @@ def test_rows_of_a_namesake_from_another_day_are_reported(tmp_path):
     assert "are used for" in remarks_of(table(tmp_path, "video", "day2/cam.mp4"), video)
 
 
-@pytest.mark.parametrize(("column", "remark"), [("animal", "but not animal"), ("individual", "were merged")])
-def test_queries_get_the_remarks_of_labels(tmp_path, video, column, remark):
-    assert remark in read_queries(table(tmp_path, column, "m1", "", ""), str(video)).description
+def test_queries_get_the_remarks_of_labels(tmp_path, video):
+    assert "but not animal" in read_queries(table(tmp_path, "animal", "m1"), str(video)).description

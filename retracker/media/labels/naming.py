@@ -6,7 +6,6 @@ After this step, no name is taken apart again.
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from itertools import combinations
 from types import MappingProxyType
 from unicodedata import normalize
 
@@ -15,8 +14,6 @@ from retracker.media.labels.records import Label, listed
 
 SEPARATOR = re.compile(f"[{SEPARATORS}]")
 NUMBERED = re.compile(rf"((\D*)\d+)[{SEPARATORS}](.+)")  # mouse1_nose: the animal, its kind and the part
-SINGLE_PARTS = frozenset({"nose", "snout", "beak", "head", "thorax"})  # an animal has one of each
-MIN_BODY = 3  # parts; fewer may be the ends of something, as head_left and tail_left are
 FURTHER = "animal"  # the kind of the animals that a detector numbers itself
 
 Point = tuple[str, str]  # an individual and a part
@@ -156,33 +153,6 @@ def numbered_animals(names: Collection[str]) -> dict[str, Point]:
     if has_other_parts or 2 * len(shared) < len(all_parts):
         return {}
     return {match[0]: (match[1], match[3]) for match in matches}
-
-
-def repeated_bodies(parts: Sequence[str]) -> list[str]:
-    """Find the words that parts begin or end with, if each has the same body: black_nose, white_nose."""
-    words = [SEPARATOR.split(part) for part in parts]
-    for ordered in (words, [own[::-1] for own in words], map(_number_first, parts)):
-        bodies: dict[str, set[str]] = {}
-        for word, *rest in ordered:
-            bodies.setdefault(word, set()).add("_".join(rest))
-        whole = {word: frozenset(body) for word, body in bodies.items() if _is_body(body)}
-        if any(_are_alike(*pair) for pair in combinations(whole.values(), 2)):
-            return list(whole)
-    return []
-
-
-def _number_first(part: str) -> list[str]:
-    """Split off a last digit, as of head2. Beside head_2, a plain head is the first."""
-    return [part[-1], folded(part[:-1])] if part[-1:].isdecimal() else ["1", folded(part)]
-
-
-def _are_alike(body: frozenset[str], other: frozenset[str]) -> bool:
-    """Two animals may differ in their labelled parts, but an insect's second segment has no head."""
-    return _is_body(body & other) and SINGLE_PARTS.isdisjoint(map(folded, body ^ other))
-
-
-def _is_body(parts: Collection[str]) -> bool:
-    return len(parts) >= MIN_BODY and not SINGLE_PARTS.isdisjoint(map(folded, parts))
 
 
 def _split(

@@ -26,7 +26,6 @@ from retracker.media.labels.records import (
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
     IMAGES,
-    merged_cells,
     other_image,
     other_numbering,
     other_order,
@@ -121,10 +120,7 @@ def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     if not table.rows[:, 0].any():
         video = _own_photograph(path, video) or video
     _refuse_contradiction(path, table, video)
-    labels = _labels(table)
-    if doubt := merged_cells(table.lines, labels):
-        raise ValueError(f"{path}, {doubt}")
-    return named(LabelFile("a table", labels, _remarks(table, video)))
+    return named(LabelFile("a table", _labels(table), _remarks(table, video)))
 
 
 def _own_photograph(path: Path, video: LabelledVideo) -> LabelledVideo | None:
@@ -161,8 +157,6 @@ def _remarks(table: _Table, video: LabelledVideo) -> str:
     numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
     numbering = other_order(map(int, frames.tolist()), video) or next(filter(None, numberings), "")
     remarks = [table.remark, other_video(table.video, video), other_image(table.cells, video) or numbering]
-    if table.individuals:
-        remarks.append(merged_cells(table.lines, _labels(table)))
     return "; ".join(filter(None, remarks))
 
 

@@ -1,16 +1,14 @@
-"""Check what a table of one's own says of its video and its animals."""
+"""Check what a table of one's own says of its video and its images."""
 
 import re
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Iterable
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.image_order import listed_otherwise
-from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.nearby import video_named
-from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
+from retracker.media.labels.records import LabelledVideo, listed, stem_of
 from retracker.media.labels.video_columns import FILES, VIDEO
 from retracker.media.labels.video_names import are_of_one_series, is_in_other_folder
 from retracker.media.series import natural_order
@@ -118,21 +116,3 @@ def other_order(frames: Iterable[int], video: LabelledVideo) -> str:
         f"frame {t} is taken to be {images[t].name}, as in a video, and not {still.name}, as among stills; "
         "to correct stills, give the table to track --stills, and learn from that result"
     )
-
-
-def merged_cells(lines: Sequence[int], labels: Sequence[Label]) -> str:
-    """Say that each animal is named only in its first row, as merged cells are saved; empty if not."""
-    starts = [n for n, label in enumerate(labels) if label.individual]
-    blocks = {start: labels[start:end] for start, end in pairwise([*starts, len(labels)])}
-    animals = {start: block for start, block in blocks.items() if block[0].individual != NO_ANIMAL}
-    further_parts = [
-        {label.part for label in rest if label.frame == first.frame} - {first.part}
-        for first, *rest in animals.values()
-    ]
-    # A single such row is as likely the correction of a landmark.
-    if all(further_parts) and sum(map(len, further_parts)) > 1:
-        return (
-            f"line {lines[min(animals) + 1]}: has no individual, as if its cell were merged with the "
-            f"one above; name the animal in every row, and write {NO_ANIMAL} for points of no animal"
-        )
-    return ""

@@ -16,7 +16,7 @@ from pathlib import Path, PureWindowsPath
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame
-from retracker.media.labels.nearby import find_video, video_named
+from retracker.media.labels.nearby import find_video
 from retracker.media.labels.records import (
     NO_VIDEO,
     Label,
@@ -29,7 +29,6 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.video_names import (
     are_of_one_series,
-    beginnings,
     is_in_other_folder,
     namesakes,
     num_shared_folders,
@@ -87,7 +86,7 @@ def _if_only_namesake(stored: StoredVideo, found: Path, path: Path) -> str:
 def other_entries(stored: Iterable[StoredVideo], own: StoredVideo, video: LabelledVideo) -> Iterator[str]:
     """Yield the further paths of a file that may mean this video: other spellings, and those of copies."""
     for other in stored:
-        if own.name and (_is_respelt(other, own, video) or _is_lost_copy(other, own, video)):
+        if own.name and _is_respelt(other, own, video):
             yield other.title
 
 
@@ -97,14 +96,6 @@ def _is_respelt(other: StoredVideo, own: StoredVideo, video: LabelledVideo) -> b
     if PureWindowsPath(other.path).parent == PureWindowsPath(own.path).parent:
         return True
     return video.path is not None and os.path.isfile(other.path) and are_copies(Path(other.path), video.path)
-
-
-def _is_lost_copy(other: StoredVideo, own: StoredVideo, video: LabelledVideo) -> bool:
-    """Tell whether a name extends the video's and has no file, as when Fiji calls a second window day2-1."""
-    if video.place is None or folder_of(other.path) or own.name not in beginnings(other.name)[1:]:
-        return False
-    folder = video.place.parent
-    return not (video_named(other.name, folder) or os.path.isdir(folder / other.name))
 
 
 def placed_labels(labels: Iterable[Label]) -> list[Label]:
