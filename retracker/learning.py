@@ -25,8 +25,8 @@ from retracker.configuration import compose_config, quoted, to_dict
 from retracker.cpu.threads import keep_to_quota
 from retracker.defaults import usual_defaults
 from retracker.detection.detector import Detector, read_detector
-from retracker.detection.labelled_frames import LabelledFrames
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.frames import LabelledFrames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.lessons import Lesson, edges_of, lessons_of
 from retracker.detection.overview import Overview, lines_of, sheet_of
 from retracker.detection.run import PICTURE as PICTURE

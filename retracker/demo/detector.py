@@ -17,7 +17,7 @@ from retracker.demo.point_names import individuals_and_parts
 from retracker.demo.points import TRACK_FIELDS, Anchor, Point
 from retracker.detection.detector import Detector
 from retracker.detection.keyframes import STAYS
-from retracker.detection.merging import CLEARLY
+from retracker.detection.labels.merging import CLEARLY
 from retracker.detection.spreading import REACH
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.sources import FrameSource, Window, open_frames

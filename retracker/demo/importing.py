@@ -16,8 +16,8 @@ from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
 from retracker.demo.store import without_tracks
-from retracker.detection.animals import sorted_into_animals, without_fragments
-from retracker.detection.merging import Statement, merged
+from retracker.detection.labels.animals import sorted_into_animals, without_fragments
+from retracker.detection.labels.merging import Statement, merged
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import existing_file
 from retracker.media.folders import videos_below, videos_in

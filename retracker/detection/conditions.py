@@ -11,7 +11,7 @@ from jaxtyping import Int
 
 from retracker.detection.body import as_complex
 from retracker.detection.crops import Image, image_of
-from retracker.detection.labelled_frames import LabelledFrame, with_images
+from retracker.detection.labels.frames import LabelledFrame, with_images
 from retracker.media.sources import FrameSource
 from retracker.media.stills import Stills
 from retracker.results.animals import lengths_of, visible_animals

@@ -14,7 +14,6 @@ from jaxtyping import Bool, Complex
 from torch import Tensor, nn
 
 from retracker.defaults import usual_defaults
-from retracker.detection.animals import MAX_ANIMALS, further_names
 from retracker.detection.body import Body, Size, as_complex, as_xy
 from retracker.detection.conditions import Conditions, frames_to_measure, unfamiliar
 from retracker.detection.crops import Image
@@ -30,6 +29,7 @@ from retracker.detection.keyframes import (
     where_moved,
     with_offers,
 )
+from retracker.detection.labels.animals import MAX_ANIMALS, further_names
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
 from retracker.detection.schedule import EVERY_FRAME, Schedule

@@ -10,7 +10,6 @@ from jaxtyping import Complex, Int
 from scipy.optimize import linear_sum_assignment
 from torch import Tensor
 
-from retracker.detection.animals import MAX_ANIMALS
 from retracker.detection.body import (
     Body,
     CropLimits,
@@ -23,8 +22,9 @@ from retracker.detection.body import (
 from retracker.detection.crops import Image, image_of
 from retracker.detection.detector import Detector
 from retracker.detection.examples import evenly_spaced, posed_animals
-from retracker.detection.label_checks import MIN_FRAMES, outlines_of
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labels.animals import MAX_ANIMALS
+from retracker.detection.labels.checks import MIN_FRAMES, outlines_of
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.records import listed
 from retracker.media.sources import open_frames

@@ -13,7 +13,7 @@ from torch import nn
 
 from retracker.detection.body import Body, as_complex
 from retracker.detection.crops import Image, image_of, surroundings
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, with_images
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames, with_images
 from retracker.detection.spreading import REACH, Spread, spread, stretches
 from retracker.detection.views import Example, with_pose
 from retracker.media.labels import MIN_CONFIDENCE

@@ -5,16 +5,16 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from retracker.detection.body import Body, CropLimits, learn_body, with_partners
-from retracker.detection.body_checks import remarks_on_bodies
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
-from retracker.detection.label_checks import (
+from retracker.detection.labels.body_checks import remarks_on_bodies
+from retracker.detection.labels.checks import (
     usable_labels,
     with_remark_on_lone_labels,
     without_contradictions,
 )
-from retracker.detection.labelled_frames import LabelledFrames
+from retracker.detection.labels.frames import LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges

@@ -12,8 +12,8 @@ from torch import Tensor
 
 from retracker.detection.body import Body, Pose, as_complex, as_xy
 from retracker.detection.crops import Image, cut
-from retracker.detection.label_checks import outlines_of
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount, with_images
+from retracker.detection.labels.checks import outlines_of
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames, SourceCount, with_images
 from retracker.detection.lessons import Lesson
 from retracker.detection.views import has_pose, mirrored_share
 from retracker.media.labels.individuals import NO_ANIMAL, joined_points

@@ -12,7 +12,7 @@ from torch import Tensor
 
 from retracker.detection.body import Body, Pose, as_complex, as_xy
 from retracker.detection.crops import cut, wide_scale, wide_views
-from retracker.detection.labelled_frames import LabelledFrame
+from retracker.detection.labels.frames import LabelledFrame
 from retracker.media.labels.records import listed
 from retracker.visualize.drawing import WHITE, Layer, hues, to_image
 from retracker.visualize.panels import picture_sheet

@@ -31,7 +31,7 @@ from retracker.detection.examples import (
     model_labelled,
     whole_videos,
 )
-from retracker.detection.labelled_frames import LabelledFrame, with_images
+from retracker.detection.labels.frames import LabelledFrame, with_images
 from retracker.detection.lessons import Lesson
 from retracker.detection.overview import Overview
 from retracker.detection.report import Report, matched, picture_of, report_of, searched_part

@@ -15,7 +15,7 @@ from retracker.data.stream import Source
 from retracker.detection.bending import random_bend
 from retracker.detection.body import Body, Points, Pose, as_xy
 from retracker.detection.crops import Image, cut, wide_scale
-from retracker.detection.labelled_frames import LabelledFrame
+from retracker.detection.labels.frames import LabelledFrame
 from retracker.types import Queries, VideoSample
 
 # Standard deviations that a pose error adds to each crop, as multiples of it.

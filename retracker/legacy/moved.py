@@ -187,6 +187,7 @@ MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
     {
         "commands.visualize": dict.fromkeys(("draw_result", "write_gif_or_mp4"), "results.rendering"),
         "demo.folders": dict.fromkeys(("Contents", "scheme_of"), "demo.importing"),
+        "detection.labels": {"read_labelled_frames": "detection.labels.reading"},
         "export.check": dict.fromkeys(("DIFFICULTIES", "rendered_clips"), "commands.export"),
         "media.track_files": {"read_tracks": "results"},
         "models.attention": {"rotate": "models.ops"},

@@ -9,7 +9,7 @@ from retracker import correct, read_labels, read_tracks, track
 from retracker.commands.shell import say
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 
 HEADINGS = "scorer,,,me,me,me,me\nbodyparts,,,nose,nose,tail,tail\ncoords,,,x,y,x,y\n"
 

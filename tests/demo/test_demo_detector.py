@@ -24,7 +24,7 @@ from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, open_clip
 from retracker.detection.earlier import with_points_of
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))

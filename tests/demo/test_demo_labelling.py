@@ -24,7 +24,7 @@ from retracker.demo.scheme import Scheme
 from retracker.demo.session import open_clip
 from retracker.demo.suggestions import shares_of, varied_frames
 from retracker.demo.workspace import Workspace
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import write_video

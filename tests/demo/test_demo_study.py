@@ -22,7 +22,7 @@ import pytest
 import retracker
 from retracker.__main__ import main
 from retracker.demo.clips import open_clip
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
 

@@ -8,8 +8,8 @@ import torch
 from beetles import parts_at, render, walk
 
 from retracker.detection.body import CropLimits, learn_body
-from retracker.detection.labelled_frames import LabelledFrame
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.frames import LabelledFrame
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.views import Example, Views, ViewSettings
 from retracker.media.video import write_video
 

@@ -8,8 +8,8 @@ from beetles import PARTS, render, walk
 
 from retracker.detection.body import as_complex, as_xy
 from retracker.detection.examples import held_out_frames
-from retracker.detection.label_checks import usable_labels, without_contradictions
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labels.checks import usable_labels, without_contradictions
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 
 BIRD = {"beak": 30, "tail": -30, "wingL": 5 - 40j, "wingR": 5 + 40j, "footL": -15 - 9j, "footR": -15 + 9j}
 MOUSE = {"snout": 30, "earL": 20 - 6j, "earR": 20 + 6j, "tailbase": -30}

@@ -22,8 +22,8 @@ from retracker.detection.body import CropLimits, Pose, as_complex, as_xy
 from retracker.detection.crops import wide_views
 from retracker.detection.examples import model_labelled
 from retracker.detection.following import Follower
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.lessons import lessons_of
 from retracker.detection.looking import Observer
 from retracker.detection.report import MAX_VIEWS, searched_part

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from retracker import Label, Provenance, StoredVideo
-from retracker.detection.label_checks import usable_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.checks import usable_labels
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.naming import known_names
 

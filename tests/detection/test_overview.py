@@ -10,7 +10,7 @@ import retracker
 from retracker import Label, StoredVideo, learning
 from retracker.__main__ import main
 from retracker.commands.arguments.learn import parse_learn
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import read_image
 from retracker.media.video import write_video
 

@@ -12,7 +12,7 @@ from PIL import Image
 
 import retracker
 from retracker.__main__ import main
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.results.tracked_frames import source_of
 
 PICTURES = [render(animals) for animals in walk(12)]

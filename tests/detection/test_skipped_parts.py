@@ -5,8 +5,8 @@ import numpy as np
 import pytest
 from beetles import PARTS, render, walk, write_project
 
-from retracker.detection.animals import skipped_parts, sorted_into_animals
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.animals import skipped_parts, sorted_into_animals
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.records import Label, Provenance
 
 

@@ -10,7 +10,7 @@ from label_projects import HEIGHT, NUM_FRAMES, WIDTH, deeplabcut, film, sleap_pr
 from PIL import Image
 
 from retracker import Label, StoredVideo, TrackResult, read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.formats import sleap
 from retracker.media.video import read_frames, write_video

@@ -4,7 +4,7 @@ import pytest
 from label_projects import centre, deeplabcut, film, sleap_project
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats.deeplabcut import read_table, write
 from retracker.media.video import read_frames, write_video
 

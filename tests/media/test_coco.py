@@ -8,7 +8,7 @@ import pytest
 import torch
 from PIL import Image
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.reading import read_labels

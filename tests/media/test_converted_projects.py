@@ -8,7 +8,7 @@ from label_projects import deeplabcut, film
 from PIL import Image
 
 from retracker import Label, StoredVideo, read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 
 
 def test_a_further_table_of_lightning_pose_is_named(tmp_path):

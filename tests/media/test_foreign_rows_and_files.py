@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from label_samples import TABLES
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.reading import read_labels, read_queries
 
 PARTS = ("nose", "ear", "tail", "paw")

@@ -6,7 +6,7 @@ import pytest
 from label_projects import centre, deeplabcut, film, page_project, sleap_project
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.video import read_frames, write_video
 

@@ -21,9 +21,9 @@ import retracker
 from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
-from retracker.detection import labels as learning_labels
 from retracker.detection.examples import held_out_frames
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels import reading as learning_labels
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.learning import digest_of
 from retracker.media.labels import formats
 from retracker.media.labels.formats.deeplabcut import write, write_configuration

@@ -25,7 +25,7 @@ from retracker.demo.learner import labels_of
 from retracker.demo.project import Project, write_project
 from retracker.demo.review import open_labels, open_tracks, read_upload
 from retracker.demo.session import Session, open_clip
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats import deeplabcut, sleap
 from retracker.media.labels.individuals import part_of, point_name
 from retracker.media.labels.reading import read_queries

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 from label_projects import NUM_FRAMES, centre, deeplabcut, film, page_project, pixels, sleap_project
 
-from retracker.detection import label_sources
-from retracker.detection.labelled_frames import with_images
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels import sources as label_sources
+from retracker.detection.labels.frames import with_images
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media import video as video_module
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label
@@ -257,7 +257,7 @@ def test_a_video_that_is_labelled_in_every_frame_is_decoded_once(clip, openings)
 
 
 def test_images_that_were_not_kept_are_read_again_in_one_pass(clip, openings, monkeypatch):
-    monkeypatch.setattr("retracker.detection.labels.KEPT_BYTES", 0)
+    monkeypatch.setattr("retracker.detection.labels.reading.KEPT_BYTES", 0)
     frames = read_labelled_frames([IN_EVERY_FRAME], clip).frames
     openings.clear()
     assert len([frame.image for _, frame in with_images(frames)]) == NUM_FRAMES and len(openings) == 2
@@ -265,7 +265,7 @@ def test_images_that_were_not_kept_are_read_again_in_one_pass(clip, openings, mo
 
 @pytest.mark.parametrize("room", [0, 2**28])
 def test_frames_keep_the_order_of_their_labels(clip, monkeypatch, room):
-    monkeypatch.setattr("retracker.detection.labels.KEPT_BYTES", room)
+    monkeypatch.setattr("retracker.detection.labels.reading.KEPT_BYTES", room)
     for index, frame in with_images(read_labelled_frames([IN_EVERY_FRAME], clip).frames):
         np.testing.assert_array_equal(frame.image, pixels(clip, SHUFFLED[index]))
 

@@ -7,7 +7,7 @@ from label_projects import HEIGHT, WIDTH, film
 from PIL import Image
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 
 NAPARI, OWN = "axis-0,axis-1,axis-2,name", "t,x,y,name"
 TWO_SERIES = "KO_1", "KO_2", "ctrl_1", "ctrl_2"

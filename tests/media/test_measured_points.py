@@ -10,7 +10,7 @@ from label_samples import tracker_project
 from PIL import Image
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 

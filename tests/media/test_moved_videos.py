@@ -7,7 +7,7 @@ import pytest
 import torch
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, page_project, pixels, sleap_project
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_npz
 from retracker.media.video import read_frames

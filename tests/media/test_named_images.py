@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.reading import read_queries
 

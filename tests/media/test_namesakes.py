@@ -8,7 +8,7 @@ import torch
 from label_projects import film, sleap_project
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 
 

@@ -6,7 +6,7 @@ import torch
 from label_projects import NUM_FRAMES, deeplabcut, film
 
 from retracker import Label, StoredVideo, TrackResult
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 
 
 def downloaded(folder, video):

@@ -9,7 +9,7 @@ from label_projects import deeplabcut, film, sleap_project
 
 from retracker.commands.corrected_videos import corrected_videos
 from retracker.commands.inputs import videos_named
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.track_files import write_tracks_npz
 from retracker.types import VideoTracks
 

@@ -18,7 +18,7 @@ from napari.components import ViewerModel
 from napari.layers import Image, Points
 from qtpy.QtWidgets import QApplication
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.napari.films import open_films
 from retracker.napari.labels import SKELETON, labels_by_people

@@ -8,7 +8,7 @@ pytest.importorskip("napari_deeplabcut")
 import napari_deeplabcut
 from PIL import Image
 
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.formats.deeplabcut import write
 from retracker.media.labels.records import Label
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from math import isnan
 from pathlib import Path
 
-from retracker.detection.label_sources import SourceFrame
-from retracker.detection.merging import Statement
+from retracker.detection.labels.merging import Statement
+from retracker.detection.labels.sources import SourceFrame
 from retracker.media.labels.copies import size_and_start
 from retracker.media.labels.images import is_same_image
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of

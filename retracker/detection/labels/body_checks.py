@@ -7,7 +7,7 @@ import numpy as np
 from jaxtyping import Complex
 
 from retracker.detection.body import MAX_RESIZE, Body, as_complex
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 from retracker.media.labels.records import listed
 
 BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera

@@ -3,7 +3,7 @@
 import glob
 from pathlib import Path
 
-from retracker.detection.search_notes import ByVideo, SearchNotes
+from retracker.detection.labels.search_notes import ByVideo, SearchNotes
 from retracker.media.folders import is_picture, is_result, is_video
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.nearby import video_named

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float
 
-from retracker.detection.cells import (
+from retracker.detection.labels.cells import (
     Cells,
     LabelledBody,
     Outlines,

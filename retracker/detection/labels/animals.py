@@ -8,8 +8,8 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Bool, Float
 
-from retracker.detection.cells import Cells, is_removal, teaches
-from retracker.detection.merging import Frame, Statement
+from retracker.detection.labels.cells import Cells, is_removal, teaches
+from retracker.detection.labels.merging import Frame, Statement
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.naming import (
     FURTHER,

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from retracker.detection.default_video import DefaultVideo
-from retracker.detection.search_notes import ByVideo, SearchNotes, Videos
+from retracker.detection.labels.default_video import DefaultVideo
+from retracker.detection.labels.search_notes import ByVideo, SearchNotes, Videos
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.frame_rate import uneven_rate

@@ -9,7 +9,7 @@ from jaxtyping import Bool, Complex
 from scipy.sparse.csgraph import connected_components
 
 from retracker.detection.body import Points, as_complex, fit_shape, known_mean, mean_shape
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.records import counted, listed
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Bool
 
-from retracker.detection.animals import (
+from retracker.detection.labels.animals import (
     Animals,
     is_taught,
     names_of,
@@ -16,11 +16,11 @@ from retracker.detection.animals import (
     sorted_into_animals,
     without_fragments,
 )
-from retracker.detection.distinct_frames import DistinctFrames
-from retracker.detection.label_sources import SourceFrame, read_source, title_of
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
-from retracker.detection.landmarks import still_parts
-from retracker.detection.merging import Frame, Statement, merged
+from retracker.detection.labels.distinct_frames import DistinctFrames
+from retracker.detection.labels.frames import LabelledFrame, LabelledFrames, SourceCount
+from retracker.detection.labels.landmarks import still_parts
+from retracker.detection.labels.merging import Frame, Statement, merged
+from retracker.detection.labels.sources import SourceFrame, read_source, title_of
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL

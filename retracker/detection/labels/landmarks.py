@@ -7,7 +7,7 @@ import numpy as np
 from jaxtyping import Complex, Float
 
 from retracker.detection.body import as_complex, as_xy, known_mean
-from retracker.detection.labelled_frames import LabelledFrames
+from retracker.detection.labels.frames import LabelledFrames
 from retracker.results.animals import lengths_of
 
 STILL = 0.1  # a part stays in place if it travels less than this share of the farthest part's travel

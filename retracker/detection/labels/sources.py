@@ -11,12 +11,12 @@ from typing import NamedTuple
 import numpy as np
 
 from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.detection.animals import check_counts
-from retracker.detection.cells import is_answer
 from retracker.detection.crops import Image
-from retracker.detection.label_media import SourceMedia
-from retracker.detection.labelled_frames import LabelledFrame
-from retracker.detection.search_notes import ByVideo, Videos
+from retracker.detection.labels.animals import check_counts
+from retracker.detection.labels.cells import is_answer
+from retracker.detection.labels.frames import LabelledFrame
+from retracker.detection.labels.media import SourceMedia
+from retracker.detection.labels.search_notes import ByVideo, Videos
 from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
