@@ -1,24 +1,30 @@
 """``retracker track --keyframes``: which of a command's videos a file of corrections belongs to."""
 
-import filecmp
-import os
 import warnings
 from collections.abc import Mapping, Sequence
-from pathlib import Path, PureWindowsPath
+from pathlib import Path
+from typing import NoReturn
 
 from retracker.commands.inputs import Video, is_live
-from retracker.commands.output_names import folded, place_of, possible_names
+from retracker.commands.output_names import folded, possible_names
 from retracker.commands.shell import say
 from retracker.media.camera import source_name
-from retracker.media.files import open_npz
-from retracker.media.folders import is_result, pictures_named
+from retracker.media.folders import pictures_named
+from retracker.media.labels.copies import are_copies
 from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
-from retracker.media.labels.nearby import find_video, video_named
+from retracker.media.labels.nearby import other_namesake, videos_named, videos_near
+from retracker.media.labels.pairings import PAIR_THEM
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
-from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.video_names import beginnings, namesakes
-from retracker.media.labels.videos import labels_of_video, placed_labels
+from retracker.media.labels.resolving import Evidence, Wanted, resolve
+from retracker.media.labels.tracked_video import tracked_files, tracked_video
+from retracker.media.labels.videos import (
+    entries_of,
+    labels_of_video,
+    placed_labels,
+    stands_alone,
+    wanted_video,
+)
 from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
 from retracker.types import VideoTracks
@@ -54,22 +60,28 @@ def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
     if is_project(path):
         return _of_study(path, videos)
     if len(videos) == 1:
-        _remark_on_name(path, videos[0])
+        if not is_live(videos[0].where) and (other := other_namesake(path, _labelled(videos[0]))):
+            say(f"{path} is named after {other.path}, but is given for {videos[0].where}")
         return list(videos)
-    likeliest, *_ = *_named_like(path, videos), *videos  # Fiji's units are those of its video
+    named = _named_like(path, videos)
+    likeliest = named or videos[0]  # Fiji's units are those of its video
     by_video, unreadable = labels_by_video(path, _labelled(likeliest))
     for video in videos:
         if reason := unreadable.get(_labelled(video).stem):
             raise ValueError(reason)
     if any(stored.name for stored in by_video):
-        return _proofread(by_video, _with_labels(path, by_video, videos))
-    return [_by_name(path, videos)]
+        return _proofread(path, by_video, _with_labels(path, by_video, videos))
+    return [named or _refuse_nameless(path, videos)]
 
 
-def _proofread(by_video: ByVideo, videos: list[Video]) -> list[Video]:
+def _proofread(path: Path, by_video: ByVideo, videos: list[Video]) -> list[Video]:
     """Pass over the videos that have only predictions, if a person has corrected others."""
-    placed = {stored for stored, labels in by_video.items() if placed_labels(labels)}
-    return [video for video in videos if placed.intersection(namesakes(by_video, _labelled(video)))] or videos
+
+    def is_corrected(video: Video) -> bool:
+        entries, _ = entries_of(by_video, _labelled(video), path)
+        return any(placed_labels(by_video[wanted.stored]) for wanted in entries)
+
+    return list(filter(is_corrected, videos)) or videos
 
 
 def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:
@@ -82,49 +94,34 @@ def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:
 
 def _of_result(path: Path, videos: Sequence[Video]) -> list[Video]:
     """The video that a result was tracked in, or its copies."""
-    with open_npz(path, "tracks") as archive:
-        source, typed = (str(archive[key]) if key in archive else "" for key in ("source", "video"))
-    place = place_of(str(path.parent / source)) if source else ""
-    own = [video for video in videos if place_of(video.where) == place]
+    wanted = wanted_video(tracked_video(path), [], path)
+    by_file = {_labelled(video): video for video in videos}
     result = read_track_file(path)
     if result.checksums is not None:
+        own = [video for file, video in by_file.items() if wanted.is_at_its_path(file)]
         return _with_images(path, result, own or videos)
-    if own := _of_tracked_size(path, Path(place), videos) or own:
-        return own
-    stored = StoredVideo.at(max(source, typed, key=len))
-    if (
-        stored.name
-        and not os.path.exists(place)
-        and not any(namesakes([stored], _labelled(one)) for one in videos)
-    ):
-        place = str(find_video(stored, path, Path(videos[0].where).parent) or "")
-    if os.path.exists(place):
-        if copies := [video for video in videos if _is_copy(video, place)]:
-            return copies
-        raise ValueError(f"{path}: is a result of {place}, not of {_listed(videos)}; {ALONE}")
+    if not wanted.stored.name:
+        video = videos[0] if len(videos) == 1 else _named_like(path, videos) or _refuse_nameless(path, videos)
+        say(f"{path}: does not say which video it is of, and is taken to be of {_listed([video])}")
+        return [video]
 
-    if stored.name:
-        by_video, _ = labels_by_video(path, LabelledVideo(None))
-        labels = [label._replace(video=stored) for of_video in by_video.values() for label in of_video]
-        if not labels:
-            raise ValueError(f"{path}: holds no keyframes")
-        chosen = _with_labels(path, {stored: labels}, videos)
-        say(f"{path}: its video {stored.path} has moved, and is taken to be {_listed(chosen)}")
-        return chosen
-    video = videos[0] if len(videos) == 1 else _by_name(path, videos)
-    say(f"{path}: does not say which video it is of, and is taken to be of {_listed([video])}")
-    return [video]
-
-
-def _of_tracked_size(path: Path, place: Path, videos: Sequence[Video]) -> list[Video]:
-    """Find a result's video if another file has its place, as after the result or the video was moved."""
-    tracked = tracked_video(path)
-    if not tracked.is_other_file(place):
-        return []
-    named = [video for video in videos if namesakes([tracked], _labelled(video))]
-    files = [video for video in named if os.path.isfile(video.where)]
-    fitting = [video for video in files if not tracked.is_other_file(Path(video.where))]
-    return [_likest(path, tracked, fitting)] if fitting else []
+    nearby = (
+        [] if any(map(wanted.is_namesake, by_file)) else videos_near(wanted, Path(videos[0].where).parent)
+    )
+    match = resolve(wanted, [*by_file, *map(LabelledVideo, tracked_files(path)), *nearby])
+    is_sure = match.evidence > Evidence.ONLY or stands_alone(match.video, wanted.stored.name)
+    if match.video in by_file and is_sure:
+        if match.evidence < Evidence.PATH:
+            say(f"{path}: its video {wanted.stored.path} has moved, and is taken to be {match.video.path}")
+        return [by_file[match.video]]
+    original = match.video.path if match.evidence > Evidence.ONLY else None
+    if copies := [video for video in videos if original and are_copies(Path(video.where), original)]:
+        return copies
+    if not match.evidence and any(map(wanted.is_namesake, match.others)):
+        raise _undecided(path, wanted, match.others)
+    raise ValueError(
+        f"{path}: is a result of {original or wanted.stored.path}, not of {_listed(videos)}; {ALONE}"
+    )
 
 
 def _with_images(path: Path, result: VideoTracks, videos: Sequence[Video]) -> list[Video]:
@@ -150,7 +147,7 @@ def _with_labels(
     reasons = []
     for video in videos:
         labelled = _labelled(video)
-        if len(videos) > 1 and not namesakes(by_video, labelled):
+        if len(videos) > 1 and not entries_of(by_video, labelled, path)[0]:
             continue
         try:
             labels, _ = labels_of_video(by_video, labelled, path)
@@ -160,7 +157,8 @@ def _with_labels(
         for label in labels:
             rivals.setdefault((label.video, label.image or label.frame), {})[video] = None
 
-    chosen = {_likest(path, stored, list(own)) for (stored, _), own in rivals.items()}
+    claims = dict.fromkeys((stored, tuple(own)) for (stored, _), own in rivals.items())
+    chosen = {_one_of(path, wanted_video(stored, by_video[stored], path), own) for stored, own in claims}
     used = {stored for stored, _ in rivals}
     unused = listed(stored.path or stored.name for stored in by_video if stored not in used)
     if not (chosen or may_lack):
@@ -173,55 +171,37 @@ def _with_labels(
     return [video for video in videos if video in chosen]
 
 
-def _likest(path: Path, stored: StoredVideo, videos: Sequence[Video]) -> Video:
-    """Of videos that may all be a labelled one, the one whose path ends most like its own."""
+def _one_of(path: Path, wanted: Wanted, videos: Sequence[Video]) -> Video:
+    """Choose among videos that may each be a labelled one."""
     if len(videos) == 1:
         return videos[0]
-    wanted = list(map(folded, PureWindowsPath(stored.path).parts[::-1]))
-    likeness = {}
-    for video in videos:
-        parts = list(map(folded, PureWindowsPath(os.path.abspath(video.where)).parts[::-1]))
-        likeness[video] = len(os.path.commonprefix([wanted, parts]))
-    most = max(likeness.values())
-    best = [video for video in videos if likeness[video] == most]
-    if len(best) > 1:
-        raise ValueError(f"{path}: its labels of {stored.name} may be of any of {_listed(best)}; {ALONE}")
-    return best[0]
+    by_file = {_labelled(video): video for video in videos}
+    match = resolve(wanted, by_file)
+    if match.video not in by_file:
+        raise _undecided(path, wanted, list(by_file))
+    return by_file[match.video]
 
 
-def _by_name(path: Path, videos: Sequence[Video]) -> Video:
-    """The one video after which a file is named."""
-    named = _named_like(path, videos)
-    if len(named) != 1:
-        example = f"{possible_names((named or videos)[0].where)[-1 if named else 0]}{path.suffix}"
-        remedy = f"name it after its video, as in {example}, or {ALONE}"
-        raise ValueError(
-            f"--keyframes {path}: does not say which of the {len(videos)} videos it is of; {remedy}"
-        )
-    return named[0]
+def _undecided(path: Path, wanted: Wanted, candidates: Sequence[LabelledVideo]) -> ValueError:
+    doubt = f"its labels of {wanted.stored.name} may be of any of {listed(one.title for one in candidates)}"
+    return ValueError(f"{path}: {doubt}; {ALONE}, or {PAIR_THEM}")
 
 
-def _named_like(path: Path, videos: Sequence[Video]) -> list[Video]:
-    """The videos whose results may have a file's name. If such a video lies beside it, no other is meant."""
-    named = [video for video in videos if folded(path.stem) in map(folded, possible_names(video.where))]
-    folder = path.parent.resolve()
-    beside = [video for video in named if Path(video.where).absolute().parent.resolve() == folder]
-    return beside if beside or video_named(path.stem, folder) else named
+def _named_like(path: Path, videos: Sequence[Video]) -> Video | None:
+    """Find the video whose results may have a table's name. If such a video lies beside it, that is meant."""
+    by_file = {_labelled(video): video for video in videos}
+    name = folded(path.stem)
+    named = [file for file, video in by_file.items() if name in map(folded, possible_names(video.where))]
+    wanted = Wanted(StoredVideo.at(path.name), path)
+    candidates = [*named, *videos_named(path.stem, path.parent), *(by_file if wanted.stated else ())]
+    return by_file.get(resolve(wanted, candidates).video)
 
 
-def _remark_on_name(path: Path, video: Video) -> None:
-    """Say so if a file that is given for one video is named after another."""
-    if is_live(video.where) or _named_like(path, [video]):
-        return
-    folders = path.parent, Path(video.where).parent
-    stems = beginnings(path.stem)
-    other = next(filter(None, (video_named(stem, folder) for stem in stems for folder in folders)), None)
-    if other is not None and not is_result(other) and place_of(str(other)) != place_of(video.where):
-        say(f"{path} is named after {other}, but is given for {video.where}")
-
-
-def _is_copy(video: Video, place: str) -> bool:
-    return os.path.isfile(video.where) and filecmp.cmp(video.where, place, shallow=False)
+def _refuse_nameless(path: Path, videos: Sequence[Video]) -> NoReturn:
+    namesakes = [video for video in videos if possible_names(video.where)[0] == path.stem]
+    example = possible_names(namesakes[0].where)[-1] if namesakes else possible_names(videos[0].where)[0]
+    remedy = f"name it after its video, as in {example}{path.suffix}, or {ALONE}"
+    raise ValueError(f"--keyframes {path}: does not say which of the {len(videos)} videos it is of; {remedy}")
 
 
 def _labelled(video: Video) -> LabelledVideo:

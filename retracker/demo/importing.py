@@ -25,11 +25,12 @@ from retracker.media.labels.formats import deeplabcut, read_label_file
 from retracker.media.labels.formats.project import UPLOADS, project_file
 from retracker.media.labels.images import frame_in
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.nearby import find_image, find_video, image_file, is_packaged
+from retracker.media.labels.nearby import find_image, image_file, is_packaged, videos_near
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
-from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
-from retracker.media.labels.videos import placed_labels
+from retracker.media.labels.records import Label, LabelledVideo, Provenance, StoredVideo, listed
+from retracker.media.labels.resolving import resolve_all
+from retracker.media.labels.videos import placed_labels, wanted_video
 from retracker.media.resizing import format_size
 
 NOT_READ = "has labelled frames that the work saved by the app lacks; they are new or deleted, and not read"
@@ -66,7 +67,7 @@ def contents_of(source: Path) -> Contents:
         scheme = scheme.updated({"animals": list(dict.fromkeys(animal_at.values())), "look_alike": True})
 
     labelled = dict.fromkeys(label.video for label in labels)
-    found = {stored: find_video(stored, source) for stored in (*config.videos, *labelled)}
+    found = _found_videos(source, [*config.videos, *labelled], labels)
     images = _on_images([label for label in by_people if found[label.video] is None], source, animal_at)
     remarks = _on_missing([stored.name for stored, video in found.items() if video is None], images)
     if remark := file.remark if file else config.remark:
@@ -111,6 +112,18 @@ def import_labels(
         if labels.description != contents.description:
             names_by_remark[labels.description].append(session.video.name)
     return errors + [f"{listed(names)}: {remark}" for remark, names in names_by_remark.items()]
+
+
+def _found_videos(
+    source: Path, videos: list[StoredVideo], labels: list[Label]
+) -> dict[StoredVideo, Path | None]:
+    """Resolve a project's videos among the files near it."""
+    placed = defaultdict(list)
+    for label in placed_labels(labels):
+        placed[label.video].append(label)
+    entries = [wanted_video(stored, placed[stored], source) for stored in dict.fromkeys(videos)]
+    matches = resolve_all({wanted: videos_near(wanted) for wanted in entries})
+    return {wanted.stored: match.video.path for wanted, match in matches.items()}
 
 
 def _put_result_back(session: Session) -> None:

@@ -6,21 +6,30 @@ from unicodedata import normalize
 
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
+from retracker.media.labels.nearby import beginnings
 from retracker.media.labels.queries import Labels
-from retracker.media.labels.records import listed, stem_of
+from retracker.media.labels.records import LabelledVideo, StoredVideo, listed, stem_of
+from retracker.media.labels.resolving import Wanted, resolve
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.video_names import beginnings, num_shared_folders
 
 
 def remark_on_video(path: Path, name: str, session: Session, sessions: Iterable[Session]) -> str:
     """Say that a file is of another open video than the one that it is added to; empty if it may not be."""
     tracked = tracked_video(path)
-    for stem in [tracked.name] if tracked.name else beginnings(stem_of(name)):
-        if namesakes := [one for one in (session, *sessions) if stem_of(one.video.name) == stem]:
-            meant = max(namesakes, key=lambda one: num_shared_folders(tracked.path, one.video.path))
-            remark = f"seems to be of {meant.video.name}, but was added to {session.video.name}"
-            return "" if meant is session else remark
+    names = {_as_named(one): one.video.name for one in (session, *sessions)}
+    for stored in [tracked] if tracked.name else map(StoredVideo, beginnings(stem_of(name))):
+        wanted = Wanted(stored, None)
+        if namesakes := list(filter(wanted.is_namesake, names)):
+            match = resolve(wanted, namesakes)
+            meant = [match.video] if match.evidence else match.others
+            remark = f"seems to be of {names[meant[0]]}, but was added to {session.video.name}"
+            return "" if _as_named(session) in meant else remark
     return f"made for the video {tracked.name}" if tracked.name else ""
+
+
+def _as_named(session: Session) -> LabelledVideo:
+    """The file of an uploaded video has another name than the user's."""
+    return LabelledVideo(session.video.path.with_name(Path(session.video.name).name))
 
 
 def remark_on_names(labels: Labels, scheme: Scheme) -> str:

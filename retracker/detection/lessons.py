@@ -15,6 +15,7 @@ from retracker.detection.labels.checks import (
     without_contradictions,
 )
 from retracker.detection.labels.frames import LabelledFrames
+from retracker.detection.labels.reading import NO_LANDMARKS
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges
@@ -45,11 +46,11 @@ def lessons_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLim
     try:
         lesson = lesson_of(labels.landmarks, earlier.landmarks if earlier else None, limits)
         landmarks = [replace(lesson, body=body_of_landmarks(lesson))]
-        remarks = [f"Landmarks: {remark}" for remark in landmarks[0].labels.remarks]
+        doubts = [doubt._replace(source="Landmarks") for doubt in lesson.labels.doubts]
     except ValueError as error:
         landmarks = []
-        remarks = [f"The landmarks are not learnt: {error}."]
-    return [replace(animals, labels=animals.labels.with_remarks(*remarks)), *landmarks]
+        doubts = [NO_LANDMARKS.of(str(error))]
+    return [replace(animals, labels=animals.labels.with_doubts(*doubts)), *landmarks]
 
 
 def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimits) -> Lesson:

@@ -105,7 +105,7 @@ def test_corrections_go_to_the_video_that_is_beyond_doubt(write, name, videos, o
         (result, "", DAYS, "does not say which"),
         (result, "a/cam.mp4", "b/cam.mp4", "is a result of .*a.cam.mp4, not of b/cam.mp4"),
         (result, "gone/day1.mp4", "videos/day2.mp4", "is a result of .*day1.mp4, not of"),
-        (result, "gone/day7.mp4", "videos/day2.mp4", "holds the labels of .*day7.mp4, not of"),
+        (result, "gone/day7.mp4", "videos/day2.mp4", "is a result of .*day7.mp4, not of"),
         (project, "C:/lab/cam.mp4", CAMS, "may be of any of"),
         (project, "C:/lab/day7.mp4", DAYS, "day7.mp4, not of"),
     ],

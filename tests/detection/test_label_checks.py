@@ -22,7 +22,7 @@ def labels_of(points, parts=PARTS):
     ]
     animals = tuple("ab"[: points.shape[1]])
     names = tuple(f"{animal}_{part}" for animal in animals for part in parts)
-    return LabelledFrames(parts=parts, individuals=animals, names=names, frames=tuple(frames), remarks=())
+    return LabelledFrames(parts=parts, individuals=animals, names=names, frames=tuple(frames))
 
 
 def turning(shape):
@@ -91,7 +91,7 @@ def test_two_frames_are_too_few():
 def test_a_rare_part_is_named():
     points = walk(6)
     points[1:, :, 1] = np.nan
-    assert usable_labels(labels_of(points)).remarks == ("Fewer than 5 labels are seldom enough: tail.",)
+    assert usable_labels(labels_of(points)).remarks == ("Fewer than 5 labels are seldom enough (tail).",)
 
 
 def test_frames_that_an_earlier_detector_has_seen_are_not_held_out():

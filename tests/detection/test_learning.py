@@ -628,7 +628,7 @@ def test_the_command_names_such_videos_and_advises_to_propose(file, frames, tmp_
 def test_the_tracker_labels_the_frames_near_a_labelled_one(model, detector, frames, tmp_path):
     video = write_video(tmp_path / "walk.mp4", frames)
     frame = LabelledFrame(pixels=frames[10], points=as_xy(WALK[10]), video=video, frame=10, name="ten")
-    labels = LabelledFrames(parts=PARTS, individuals=("ann", "bob"), names=NAMES, frames=(frame,), remarks=())
+    labels = LabelledFrames(parts=PARTS, individuals=("ann", "bob"), names=NAMES, frames=(frame,))
     examples = model_labelled(model, labels, detector.body, 4, lambda _: None)
     assert {(each.sources, each.is_by_hand) for each in examples} == {(("ten",), False)}
     assert np.nanmedian(abs(np.array([each.points[0] for each in examples]) - WALK[8:13].reshape(-1, 4))) < 1

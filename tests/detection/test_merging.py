@@ -354,7 +354,7 @@ def test_a_removal_for_a_misspelt_animal_is_named():
 
 def test_a_row_without_a_position_is_said_not_to_be_a_hidden_part():
     empty = at("nose", complex(np.nan, np.nan), provenance=Provenance.REJECTED)
-    assert "not as hidden: 1 of nose" in " ".join(read([empty, *body()[1:], *body(frame=2)]).remarks)
+    assert "not as hidden (1 of nose)" in " ".join(read([empty, *body()[1:], *body(frame=2)]).remarks)
 
 
 def test_a_landmark_of_which_a_second_label_is_dropped_is_named():

@@ -234,7 +234,7 @@ def test_the_sheet_says_why_a_frame_has_no_crop(tmp_path, monkeypatch):
 
 def test_zeros_in_place_of_missing_labels_are_named(tmp_path):
     labels = labels_of(lambda t: mouse(t) | ({} if t % 2 else {"leftear": 0j, "rightear": 0j}))
-    assert "lie in the first pixel (10: leftear" in planned(labels, tmp_path)[1]
+    assert "lie in the first pixel (leftear" in planned(labels, tmp_path)[1]
 
 
 def test_the_overview_says_where_a_sources_frames_were_read(tmp_path):

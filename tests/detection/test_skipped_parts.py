@@ -34,7 +34,7 @@ def laid_out(frames):
 
 def test_empty_labels_that_teach_nothing_are_counted(tmp_path):
     labels = read_labelled_frames([project_without(np.s_[2, 1, 3], tmp_path, scorer="retracker")])
-    assert "Empty labels count as unknown, not as hidden: 1 of right_foot." in labels.remarks
+    assert "Empty labels count as unknown, not as hidden (1 of right_foot)." in labels.remarks
 
 
 def test_a_skipped_part_is_taught_as_hidden(tmp_path):
@@ -43,7 +43,7 @@ def test_a_skipped_part_is_taught_as_hidden(tmp_path):
 
 def test_the_most_skipped_parts_are_named_first(tmp_path):
     labels = read_labelled_frames([project_without(np.s_[[0, 1, 2], 0, [0, 3, 3]], tmp_path)])
-    assert "Empty labels are learnt as hidden parts: 2 of right_foot, 1 of head." in labels.remarks
+    assert "Empty labels are learnt as hidden parts (2 of right_foot, 1 of head)." in labels.remarks
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,9 @@ def test_a_video_that_is_shorter_than_its_result_is_named(tmp_path, num_tracked,
     assert ("start has changed" in " ".join(read_labelled_frames([tmp_path / "a.npz"]).remarks)) == is_named
 
 
-@pytest.mark.parametrize(("folder", "words"), [("day1", "found by name below"), ("other", "and not")])
+@pytest.mark.parametrize(
+    ("folder", "words"), [("day1", "archive/day1/top.mp4 and not"), ("other", "and not")]
+)
 def test_the_choice_between_a_moved_video_and_a_namesake_nearby_is_said(tmp_path, folder, words):
     video = film(tmp_path / "rec/day1/top.mp4")
     film(tmp_path / "project/videos/top.mp4", 36)

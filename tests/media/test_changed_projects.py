@@ -4,7 +4,7 @@ import pytest
 from label_projects import centre, deeplabcut, film, sleap_project
 
 from retracker import read_labels
-from retracker.detection.labels.reading import read_labelled_frames
+from retracker.detection.labels.reading import UNUSED_VIDEO, read_labelled_frames
 from retracker.media.labels.formats.deeplabcut import read_table, write
 from retracker.media.video import read_frames, write_video
 
@@ -65,19 +65,14 @@ def test_a_damaged_image_is_named_as_such(tmp_path):
 
 def test_a_given_video_that_is_not_used_is_named(tmp_path):
     project = project_of(tmp_path / "labels.slp", film(tmp_path / "day1.mp4"))
-    assert "bright.mp4 is not used" in remarks_of(project, video=film(tmp_path / "bright.mp4"))
+    given = film(tmp_path / "bright.mp4")
+    assert UNUSED_VIDEO.of(str(given)) in read_labelled_frames([project], given).doubts
 
 
-def test_a_missing_video_is_not_an_earlier_projects_namesake_of_another_day(tmp_path):
+def test_a_missing_video_is_not_an_earlier_projects_namesake_in_another_folder(tmp_path):
     first = project_of(tmp_path / "a.slp", film(tmp_path / "day1" / "top.mp4"))
     with pytest.raises(ValueError, match=r"missing \(D:/day2/top.mp4"):
         remarks_of(first, project_of(tmp_path / "b.slp", "D:/day2/top.mp4", t=2))
-
-
-def test_a_missing_video_that_is_taken_for_an_earlier_projects_is_named(tmp_path):
-    first = project_of(tmp_path / "a.slp", film(tmp_path / "day1" / "top.mp4"))
-    second = project_of(tmp_path / "b.slp", "D:/films/top.mp4", t=2)
-    assert "D:/films/top.mp4 is taken to be" in remarks_of(first, second)
 
 
 @pytest.mark.parametrize(("shift_px", "count", "is_named"), [(0.4, 4, False), (3, 4, True), (0, 2, True)])

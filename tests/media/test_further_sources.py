@@ -7,6 +7,7 @@ from label_projects import centre, deeplabcut, film, page_project, sleap_project
 
 from retracker import read_labels
 from retracker.detection.labels.reading import read_labelled_frames
+from retracker.detection.labels.sources import DAMAGED_IMAGE, MISSING_IMAGE
 from retracker.media.image import write_image
 from retracker.media.video import read_frames, write_video
 
@@ -71,9 +72,8 @@ def test_a_missing_image_is_told_from_a_damaged_one(tmp_path):
     deeplabcut(tmp_path, "a")
     (tmp_path / "labeled-data/a/img001.png").unlink()
     (tmp_path / "labeled-data/a/img003.png").write_bytes(b"lost")
-    missing, damaged, *_ = read_labelled_frames([tmp_path]).remarks
-    assert "are missing" in missing and "img001" in missing
-    assert "cannot be read" in damaged and "img003" in damaged
+    doubts = {MISSING_IMAGE.of("labeled-data/a/img001.png"), DAMAGED_IMAGE.of("labeled-data/a/img003.png")}
+    assert doubts <= {doubt._replace(source="") for doubt in read_labelled_frames([tmp_path]).doubts}
 
 
 def test_a_namesake_from_another_day_is_named(tmp_path):
@@ -140,11 +140,9 @@ def test_a_video_that_two_sources_reach_by_different_paths_is_the_only_one(tmp_p
     assert len(read_labelled_frames([tmp_path, *tables]).frames) == 4
 
 
-def test_a_table_whose_name_begins_with_another_video_corrects_no_project(tmp_path):
-    deeplabcut(tmp_path, "day1")
-    (fixes := tmp_path / "day2_corrections.csv").write_text("t,x,y,name\n1,19,13,nose\n")
-    with pytest.raises(ValueError, match="do not say which video"):
-        read_labelled_frames([tmp_path, fixes])
+def test_the_video_that_a_table_after_a_project_is_taken_for_is_named(tmp_path):
+    video = deeplabcut(tmp_path, "day1")
+    assert f"taken to be of {video}" in said(tmp_path, table(tmp_path / "fixes.csv", "1,19,13,nose"))
 
 
 def test_a_date_in_a_tables_name_is_no_numbered_video(tmp_path):

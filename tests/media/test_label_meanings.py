@@ -112,7 +112,7 @@ def test_a_missing_image_of_another_folder_is_not_taken_for_its_namesake(tmp_pat
     deeplabcut(tmp_path, "a", [1, 3])
     edit(TABLE, "a\\img003", "b\\img003")
     frames, remarks = learnt(tmp_path / entry)
-    assert frames == [1] and "is missing (b; labeled-data/b/img003.png)" in remarks
+    assert frames == [1] and "is missing (b, labeled-data/b/img003.png)" in remarks
 
 
 @pytest.mark.parametrize("is_in_project", [True, False])

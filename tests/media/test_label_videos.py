@@ -117,18 +117,18 @@ def test_a_converted_copy_gets_the_labels_and_another_video_does_not(tmp_path, e
         (["copies/day1_small.mp4", "copies/other.mp4"], True),
         (["copies/renamed.mp4"], True),
         (["copies/renamed.mp4", "copies/other.mp4"], False),
-        (["rat1/day2.mp4"], False),
-        (["rat2/day1.mp4"], False),
+        (["rat1/day2.mp4", "rat1/day3.mp4"], False),
+        (["rat2/day1.mp4", "rat1/day1.mp4"], False),
     ],
 )
 def test_without_an_image_to_compare_the_path_and_the_neighbours_decide(tmp_path, write, videos, is_used):
-    for name in videos:
-        film(tmp_path / name)
+    for n, name in enumerate(videos):
+        film(tmp_path / name, row=12 + 9 * n)
     labels = write(SLEAP + "D:\\rat1\\day1.avi,1,nose,1,2\n")
     if is_used:
         assert rows(labels, videos[0]) == [[1, 1.5, 2.5]]
     else:
-        with pytest.raises(ValueError, match=r"holds the labels of D:\\rat1\\day1.avi, not of"):
+        with pytest.raises(ValueError, match=r"holds the labels of .*rat1.day1\..*, not of"):
             read_labels(labels, videos[0])
 
 

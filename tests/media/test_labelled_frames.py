@@ -79,8 +79,8 @@ def test_a_damaged_table_or_configuration_does_not_cost_the_project(tmp_path, wr
     write("video_sets: [", "config.yaml")
     read = read_labelled_frames([tmp_path])
     assert len(read.frames) == 2
-    assert "config.yaml, which is damaged" in read.remarks[0]
-    assert "CollectedData_me.csv: expected DeepLabCut's rows" in read.remarks[1]
+    assert "config.yaml, which is damaged" in read.remarks[1]
+    assert "CollectedData_me.csv: expected DeepLabCut's rows" in read.remarks[0]
 
 
 def test_individuals_are_animals_and_landmarks_are_a_body_of_their_own(clip, write):

@@ -98,8 +98,7 @@ def test_trackers_automatic_marks_are_said_to_be_left_out(tmp_path):
 @pytest.mark.parametrize("cells", ["day1,", ",day1.mp4"])
 def test_the_only_video_of_fijis_rows_is_read_from_either_column(tmp_path, cells):
     (table := tmp_path / "a.csv").write_text(f"X,Y,Slice,video,file\n5,5,1,{cells}\n")
-    with pytest.raises(ValueError, match="holds the labels of day1"):
-        read_labels(table, film(tmp_path / "day2.mp4"))
+    assert "made for the video day1" in read_labels(table, film(tmp_path / "day2.mp4")).description
 
 
 @pytest.mark.parametrize("num_skipped", [0, 20])

@@ -7,6 +7,7 @@ import pytest
 import torch
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, page_project, pixels, sleap_project
 
+from retracker.detection.labels.media import GUESSED
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_npz
@@ -60,7 +61,7 @@ def test_videos_are_found_in_subfolders_whatever_their_endings(tmp_path, raw):
 
 def test_the_refusal_names_each_missing_video_and_the_option(tmp_path):
     names = [f"D:/films/day{n}.mp4" for n in range(7)]
-    with pytest.raises(ValueError, match=f"{'; '.join(names)}.*--video"):
+    with pytest.raises(ValueError, match=f"{', '.join(names)}.*--video"):
         read_labelled_frames([project_of(tmp_path, *names)])
 
 
@@ -87,19 +88,18 @@ def test_a_video_does_not_stand_for_its_missing_namesake(tmp_path, raw):
     [
         (["D:/films/video.mp4"], ["ann/video.mp4", "bob/video.mp4"]),
         (["D:/ann/video.mp4", "D:/bob/video.mp4"], ["video.mp4"]),
-        (["D:/day1/video.mp4"], ["day2/video.mp4"]),
     ],
 )
 def test_namesakes_that_cannot_be_told_apart_are_refused(tmp_path, raw, stored, found):
-    for name in found:
-        film(raw / name)
+    for n, name in enumerate(found):
+        film(raw / name, row=12 + n)
     with pytest.raises(ValueError, match=f"{stored[0]} may be .*video.mp4"):
         read_labelled_frames([project_of(tmp_path, *stored)], raw)
 
 
 def test_thumbnails_do_not_make_a_folder_of_videos_a_video(tmp_path, raw):
     write_image(raw / "day2.png", read_frames(film(raw / "day2.mp4"), [0])[0])
-    with pytest.raises(ValueError, match="missing, also below"):
+    with pytest.raises(ValueError, match="is missing"):
         read_labelled_frames([project_of(tmp_path, "D:/films/first.mp4")], raw)
 
 
@@ -149,20 +149,17 @@ def test_a_result_keeps_its_video_when_another_source_is_given_one(tmp_path, raw
     assert [video.resolve() for video in videos_of(read)] == videos
 
 
+def test_only_a_table_that_lacks_a_video_of_its_name_is_said_to_be_of_the_given_one(tmp_path, raw):
+    film(tmp_path / "day1.mp4")
+    tables = [table(tmp_path / "day1.csv"), table(tmp_path / "more.csv")]
+    [doubt] = read_labelled_frames(tables, film(raw / "day2.mp4", row=36)).doubts
+    assert (doubt.kind, doubt.source) == (GUESSED, str(tables[1]))
+
+
 def test_tables_find_the_videos_of_their_names(tmp_path, raw):
     videos = [film(raw / "a" / "day1.mp4"), film(raw / "b" / "day2.mp4", row=36)]
     read = read_labelled_frames([table(tmp_path / "day1.csv"), table(tmp_path / "day2.csv")], raw)
     assert videos_of(read) == videos
-
-
-def test_among_several_sources_the_video_of_a_table_is_named(tmp_path, raw):
-    beside, given = film(tmp_path / "day1.mp4"), film(raw / "day2.mp4", row=36)
-    tables = [table(tmp_path / "day1.csv"), table(tmp_path / "more.csv")]
-    said = [
-        f"{one}: its labels are taken to be of {video}."
-        for one, video in zip(tables, [beside, given], strict=True)
-    ]
-    assert set(said) <= set(read_labelled_frames(tables, given).remarks)
 
 
 @pytest.mark.parametrize("has_moved", [False, True])
@@ -204,9 +201,9 @@ def test_an_image_that_its_folder_lacks_is_not_replaced_by_its_neighbour(tmp_pat
 
 
 def test_a_table_that_is_named_after_another_video_is_not_taken_in_silence(tmp_path):
-    (tmp_path / "day1.csv").write_text("t,x,y,name\n1,5,6,nose\n")
-    read = read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day2.mp4"))
-    assert "are taken to be of" in read.remarks[0]
+    film(tmp_path / "day1.mp4")
+    read = read_labelled_frames([table(tmp_path / "day1.csv")], film(tmp_path / "day2.mp4"))
+    assert read.doubts[0].kind == GUESSED
 
 
 def test_a_table_of_another_video_is_not_put_on_the_given_one(tmp_path, raw):

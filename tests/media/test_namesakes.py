@@ -8,7 +8,8 @@ import torch
 from label_projects import film, sleap_project
 
 from retracker import read_labels
-from retracker.detection.labels.reading import read_labelled_frames
+from retracker.detection.labels.media import MISSING
+from retracker.detection.labels.reading import UNUSED_VIDEO, read_labelled_frames
 from retracker.media.image import write_image
 
 
@@ -46,7 +47,7 @@ def test_labels_beside_their_video_do_not_reach_its_namesake(tmp_path):
 
 
 def test_the_choice_between_two_videos_of_a_tables_name_is_said(tmp_path):
-    film(tmp_path / "a.mp4").rename(tmp_path / "a.mov")
+    film(tmp_path / "a.mp4", 36).rename(tmp_path / "a.mov")
     (table := film(tmp_path / "a.mp4").with_suffix(".csv")).write_text("t,x,y,name\n1,5,5,nose\n")
     assert "a.mov" in " ".join(read_labelled_frames([table]).remarks)
 
@@ -67,8 +68,10 @@ def recordings(tmp_path):
     return shutil.copytree(tmp_path / "disk/larva1", tmp_path / "laptop/larva1") / "a.slp"
 
 
-def test_two_recordings_whose_images_are_found_in_one_folder_are_named(recordings):
-    assert "larva2/frames are all taken from" in " ".join(read_labelled_frames([recordings]).remarks)
+def test_an_image_does_not_stand_for_its_namesake_of_another_recording(recordings):
+    read = read_labelled_frames([recordings])
+    assert len(read.frames) == 1
+    assert read.doubts[0].kind == MISSING and "larva2" in read.doubts[0].subjects[0]
 
 
 def test_the_image_with_more_of_the_stored_folders_wins(recordings, tmp_path):
@@ -110,8 +113,8 @@ def test_a_video_that_none_of_several_sources_takes_is_named(tmp_path, given, is
     film(tmp_path / "archive/a.mp4", 36)
     videos = film(tmp_path / "a.mp4"), film(tmp_path / "b.mp4", 24)
     sources = [sleap_project(one.with_suffix(".slp"), [(one, 1, [(None, (5, 5), (9, 9))])]) for one in videos]
-    remarks = read_labelled_frames(sources, tmp_path / given).remarks
-    assert ("a.mp4 is not used" in " ".join(remarks)) == is_said
+    doubts = read_labelled_frames(sources, tmp_path / given).doubts
+    assert (UNUSED_VIDEO.of(str(tmp_path / given)) in doubts) == is_said
 
 
 def test_a_given_video_with_only_negative_frames_counts_as_used(tmp_path):

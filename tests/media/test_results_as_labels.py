@@ -17,7 +17,7 @@ def downloaded(folder, video):
     return path
 
 
-@pytest.mark.parametrize("given", [None, "day2/top.mp4"])
+@pytest.mark.parametrize("given", [None, "day2/side.mp4"])
 def test_a_downloaded_result_corrects_no_other_video(tmp_path, given):
     deeplabcut(tmp_path / "project", "a")
     sources = [tmp_path / "project", downloaded(tmp_path, "day1/top.mp4")]
@@ -43,6 +43,7 @@ def test_a_downloaded_result_tells_the_namesakes_of_earlier_sources_apart(tmp_pa
     earlier = [Label("nose", 1, 5, 5, video=StoredVideo.of(video)) for video in videos]
     result = downloaded(tmp_path, f"{folders[1]}/top.mp4")
     assert read_labelled_frames([earlier, result]).frames[-1].video == videos[1]
+    videos[1].unlink()
     with pytest.raises(ValueError, match="is missing"):
         read_labelled_frames([earlier[:1], result])
 

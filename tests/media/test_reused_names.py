@@ -9,6 +9,7 @@ from label_projects import deeplabcut, film, sleap_project
 
 from retracker.commands.corrected_videos import corrected_videos
 from retracker.commands.inputs import videos_named
+from retracker.detection.labels.media import REPLACED
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.track_files import write_tracks_npz
 from retracker.types import VideoTracks
@@ -53,7 +54,7 @@ def test_the_given_folder_is_preferred(tmp_path, labels_of):
 @pytest.mark.parametrize("labels_of", [table_of, project_of])
 def test_among_sources_the_namesake_in_the_given_folder_is_named(tmp_path, labels_of):
     labels, old, new = archived(tmp_path, labels_of)
-    assert f"{new}, and not {old}" in " ".join(read_labelled_frames([labels, labels], old.parent).remarks)
+    assert f"{new} and not {old}" in " ".join(read_labelled_frames([labels, labels], old.parent).remarks)
 
 
 def test_a_copy_in_the_given_folder_is_no_rival(tmp_path):
@@ -69,7 +70,7 @@ def test_a_result_finds_its_video_among_both(tmp_path):
 
 def test_a_result_says_that_its_video_was_replaced(tmp_path):
     labels, _, _ = archived(tmp_path, result_of)
-    assert "is not the file that was tracked" in " ".join(read_labelled_frames([labels]).remarks)
+    assert REPLACED in [doubt.kind for doubt in read_labelled_frames([labels]).doubts]
 
 
 def test_a_result_that_is_copied_to_another_cohort_keeps_its_video(tmp_path):
@@ -90,15 +91,15 @@ def test_corrections_of_a_replaced_video_are_reported(tmp_path, capsys):
     assert "was tracked in another file" in "".join(capsys.readouterr())
 
 
-@pytest.mark.parametrize("labels_of", [table_of, project_of])
-@pytest.mark.parametrize("name", ["day2/a.mp4", "raw/a.mov"])
-def test_a_video_in_place_gives_way_to_none_of_another_day_or_ending(tmp_path, labels_of, name):
-    video = film(tmp_path / "day1/a.mp4")
-    other = film((tmp_path / name).with_suffix(".mp4"), 36).rename(tmp_path / name)
-    assert read_labelled_frames([labels_of(video)], other.parent).frames[0].video == video
-
-
 def test_a_video_with_labelled_images_gives_way_to_no_namesake(tmp_path):
     video = deeplabcut(tmp_path / "project", "a")
     other = film(tmp_path / "raw/a.mp4", 36)
     assert read_labelled_frames([tmp_path / "project"], other.parent).frames[0].video == video
+
+
+def test_a_video_in_place_gives_way_to_no_namesake_in_a_folder_that_another_video_needs(tmp_path):
+    videos = film(tmp_path / "day1/a.mp4"), film(tmp_path / "day1/b.mp4", 24)
+    project = sleap_project(tmp_path / "a.slp", [(one, 1, [(None, (5, 5), (9, 9))]) for one in videos])
+    other = film(tmp_path / "raw/a.mp4", 36)
+    videos[1].rename(other.with_name("b.mp4"))
+    assert read_labelled_frames([project], other.parent).frames[0].video == videos[0]

@@ -28,11 +28,12 @@ def video(tmp_path):
 @pytest.mark.parametrize(("column", "cell"), [("video", "day2"), ("video", "ann"), ("file", r"D:\day2.avi")])
 def test_rows_of_another_video_are_not_learnt(tmp_path, video, column, cell):
     film(tmp_path / "ann.mp4")
+    film(tmp_path / "day2.mp4")
     with pytest.raises(ValueError, match=r"has rows of the video .*, not of .*day1.mp4"):
         remarks_of(table(tmp_path, column, cell), video)
 
 
-@pytest.mark.parametrize(("cell", "is_named"), [("first day", True), ("Day1", False), ("a/day1.avi", False)])
+@pytest.mark.parametrize(("cell", "is_named"), [("first day", True), ("Day1", False), ("day1.avi", False)])
 def test_another_name_for_the_video_is_reported(tmp_path, video, cell, is_named):
     assert ("are used for" in remarks_of(table(tmp_path, "video", cell), video)) == is_named
 

@@ -11,7 +11,8 @@ from scipy.sparse.csgraph import connected_components
 from retracker.detection.body import Points, as_complex, fit_shape, known_mean, mean_shape
 from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
-from retracker.media.labels.records import counted, listed
+from retracker.media.labels.doubts import Kind
+from retracker.media.labels.records import listed
 
 MIN_FRAMES = 3
 MAX_SHARE = 1.5  # the largest coordinate that is given as a share of the image, after a reader's half pixel
@@ -23,6 +24,14 @@ SWAPPED_DEVIATIONS = 3.0  # or so far, and within that of another part, which li
 MIN_DEVIATION = 0.02  # body lengths
 CLOSE_PAIR = 0.4  # body lengths
 STRAY = 2.0  # times its usual distance from each other part, beyond which a label is off the animal
+ALONE = Kind("Parts that have no label beside another are left out", is_loss=True)
+IN_FIRST_PIXEL = Kind(
+    "Some labels lie in the first pixel", "if 0 stands for a missing label, leave x and y empty"
+)
+TWINS = Kind(
+    "Some parts have mostly the same labels, but are learnt as two",
+    "if one was renamed, rename it in every source, or leave the earlier source out",
+)
 
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
@@ -40,29 +49,14 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     parts = np.array(labels.parts)
     check_connected(is_known[..., is_used].reshape(-1, is_used.sum()), parts[is_used])
 
-    remarks = list(labels.remarks)
-    if not is_used.all():
-        remarks.append(
-            f"Left out, since they have no label beside another: {listed(parts[~is_used].tolist())}."
-        )
-    if (is_rare := is_used & (counts < FEW)).any():
-        has_lone = (has_label & ~is_known)[..., is_rare].any()
-        which = " beside another label of their animal" if has_lone else ""
-        remarks.append(
-            f"Fewer than {FEW} labels{which} are seldom enough: {listed(parts[is_rare].tolist())}."
-        )
-    if zeros := _in_first_pixel(labels):
-        remarks.append(
-            f"Some labels lie in the first pixel ({counted(zeros)}). If 0 stands for a missing label, leave "
-            "its x and y empty."
-        )
-    if twins := _twins(labels):
-        remarks.append(
-            f"Some parts have mostly the same labels, but are learnt as two ({counted(twins)}). If one was "
-            "renamed, rename it in every source, or leave the earlier source out."
-        )
-
-    return replace(labels.with_parts(parts[is_used].tolist()), remarks=tuple(remarks))
+    is_rare = is_used & (counts < FEW)
+    which = " beside another label of their animal" if (has_label & ~is_known)[..., is_rare].any() else ""
+    return labels.with_parts(parts[is_used].tolist()).with_doubts(
+        *map(ALONE.of, parts[~is_used].tolist()),
+        *map(Kind(f"Fewer than {FEW} labels{which} are seldom enough").of, parts[is_rare].tolist()),
+        *map(IN_FIRST_PIXEL.of, _in_first_pixel(labels)),
+        *map(TWINS.of, _twins(labels)),
+    )
 
 
 def _twins(labels: LabelledFrames) -> list[str]:
@@ -127,7 +121,7 @@ def without_contradictions(labels: LabelledFrames) -> LabelledFrames:
     shape = Shape(*mean_shape(animals, frame_side=1.0))
     aligned = np.array([shape.aligned(animal) for animal in animals])
 
-    remarks = list(labels.remarks)
+    doubts = []
     for n, (frame, animal) in enumerate(np.argwhere(has_shape)):
         is_left_out = are_strays[n]
         if is_left_out.any():
@@ -136,9 +130,11 @@ def without_contradictions(labels: LabelledFrames) -> LabelledFrames:
             is_left_out, remark = verdict(aligned[n], np.delete(aligned, n, axis=0), shape, names[animal])
         points[frame, animal, is_left_out] = np.nan
         if remark:
-            remarks.append(f"{labels.frames[frame].name}: {remark}.")
+            doubts.append(
+                Kind(f"{labels.frames[frame].name}: {remark}", is_loss=bool(is_left_out.any())).of()
+            )
     frames = tuple(replace(frame, points=own) for frame, own in zip(labels.frames, points, strict=True))
-    return replace(labels, frames=frames, remarks=tuple(remarks))
+    return replace(labels, frames=frames).with_doubts(*doubts)
 
 
 def strays(animals: Complex[np.ndarray, "K P"]) -> Bool[np.ndarray, "K P"]:

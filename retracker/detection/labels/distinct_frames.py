@@ -9,20 +9,22 @@ from pathlib import Path
 from retracker.detection.labels.merging import Statement
 from retracker.detection.labels.sources import SourceFrame
 from retracker.media.labels.copies import size_and_start
+from retracker.media.labels.doubts import Doubt, Kind
 from retracker.media.labels.images import is_same_image
-from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
-from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.video_names import is_other_video
+from retracker.media.labels.records import Label, LabelledVideo, stem_of
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct
 
-SHIFTED = "positions are converted between the whole frame and the crop that a project has labelled"
-UNMATCHED = (
+SHIFTED = Kind("positions are converted between the whole frame and the crop that a project has labelled")
+UNMATCHED = Kind(
     "does not correct frames for which an earlier source has another image under the same video's name and "
-    "number; both are learnt, so make any corrections in that source"
+    "number",
+    "both are learnt, so make any corrections in that source",
+)
+TWICE = Kind(
+    "has frames that earlier sources give both as an image and in its video", "give it first to join them"
 )
 SEVERAL_CROPS = "earlier sources have several crops of this frame; make the correction in one of these"
-TWICE = "has frames that earlier sources give both as an image and in its video; give it first to join them"
 
 
 class DistinctFrames:
@@ -32,11 +34,11 @@ class DistinctFrames:
         # In the order of their first labels, which decides what is held out.
         self.frames: list[SourceFrame] = []
         self.num_bytes = 0
+        self.doubts: list[Doubt] = []  # on frames that were matched through a crop, or may be one
         self._read: list[tuple[str, int, SourceFrame]] = []
         self._by_content: dict[tuple, int] = {}
         self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
         self._crops: dict[bytes, set[tuple]] = defaultdict(set)  # by the checksum of their whole frame
-        self._noted: dict[str, list[str]] = {}  # the names of frames, by what is to be said of them
 
     def add(self, frame: SourceFrame, source: str) -> int:
         """Add what a source says of a frame. Returns the frame's index.
@@ -80,27 +82,14 @@ class DistinctFrames:
                     "video; put the file beside its images, or name their project with --video"
                 )
 
-    def remarks(self) -> list[str]:
-        """Say which frames were matched through a crop, and which may be one but are learnt as two."""
-        return [f"{remark} ({counted(names)})." for remark, names in self._noted.items()]
-
     def places(self) -> set[str]:
         """Collect the recordings and the image files on which any source was read."""
         return {str(place) for _, _, one in self._read for place in (one.bare.recording, one.file) if place}
 
-    def video_for(self, source: Path) -> LabelledVideo:
-        """Find the video of a later table or result: the one of its name, or else the only one."""
-        shown_in = map(_video_of, self.frames)
-        # Two sources may reach one file by different paths.
-        by_place = {one.resolve() if isinstance(one, Path) else one: one for one in dict.fromkeys(shown_in)}
-        videos = list(by_place.values())
-        files = [video for video in videos if isinstance(video, Path) and video.is_file()]
-        tracked = tracked_video(source)
-        wanted = tracked if tracked.name else StoredVideo.at(source.name)
-        named = (video for video in files if stem_of(video.name) == wanted.name)
-        namesakes = [video for video in named if not is_other_video(wanted, LabelledVideo(video))]
-        candidates = namesakes or (files if len(videos) == 1 else [])
-        return LabelledVideo(candidates[0] if len(candidates) == 1 else None)
+    def videos(self) -> list[LabelledVideo]:
+        """List the videos of these frames. One that is missing, or is no file, has only its name."""
+        places = {_video_of(frame) or frame.bare.recording: frame.bare.recording for frame in self.frames}
+        return [LabelledVideo(one if isinstance(one, Path) else Path(name)) for one, name in places.items()]
 
     def named(self) -> list[SourceFrame]:
         """Give the frames distinct names, and copies of a video one recording."""
@@ -141,8 +130,8 @@ class DistinctFrames:
             self._by_alias.setdefault(alias, (index, source))
         return index
 
-    def _note(self, source: str, remark: str, frame: SourceFrame) -> None:
-        self._noted.setdefault(source + remark, []).append(frame.bare.name)
+    def _note(self, source: str, kind: Kind, frame: SourceFrame) -> None:
+        self.doubts.append(Doubt(kind, (frame.bare.name,), source.removesuffix(": ")))
 
 
 def _video_of(frame: SourceFrame) -> Path | FrameSource | None:

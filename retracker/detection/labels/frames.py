@@ -10,10 +10,13 @@ import numpy as np
 from jaxtyping import Bool, Float, Int
 
 from retracker.detection.crops import Image, image_of
-from retracker.media.labels.records import Edges, counted
+from retracker.media.labels.doubts import Doubt, Kind, plain, sentences
+from retracker.media.labels.records import Edges
 from retracker.media.sources import FrameSource, open_frames
 
 FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
+BACKGROUND = Kind("Frames without an animal are learnt as background")
+NOT_EMPTY = Kind("Frames that are marked as empty but have labels keep these")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -83,28 +86,31 @@ class LabelledFrames:
     individuals: tuple[str, ...]  # A
     names: tuple[str, ...]  # A * P, animal by animal, as ``read_labels`` names the points
     frames: tuple[LabelledFrame, ...]  # may have several sizes
-    remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
+    doubts: tuple[Doubt, ...] = ()  # whatever was left out or assumed
     edges: Edges = ()
     sources: tuple[SourceCount, ...] = ()
     order: tuple[str, ...] = ()  # of the parts, and of the landmarks that the sources list among them
     landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
     empty_frames: tuple[LabelledFrame, ...] = ()  # without points: a person said that they show no animal
 
+    @property
+    def remarks(self) -> tuple[str, ...]:
+        """The doubts, as they are said."""
+        return tuple(sentences(self.doubts))
+
     def with_empty_frames(self, frames: Sequence[LabelledFrame]) -> "LabelledFrames":
         """Add frames without an animal, each image once. An image that has labels is not empty."""
         labelled = {frame.checksum for frame in self.frames}
         empty = {frame.checksum: frame for frame in frames if frame.checksum not in labelled}
-        names = {
-            "Frames without an animal are learnt as background": [frame.name for frame in empty.values()],
-            "Frames that are marked as empty but have labels keep these": [
-                frame.name for frame in frames if frame.checksum in labelled
-            ],
-        }
-        remarks = [f"{remark} ({counted(own)})." for remark, own in names.items() if own]
-        return replace(self, empty_frames=tuple(empty.values())).with_remarks(*remarks)
+        doubts = [BACKGROUND.of(frame.name) for frame in empty.values()]
+        doubts += [NOT_EMPTY.of(frame.name) for frame in frames if frame.checksum in labelled]
+        return replace(self, empty_frames=tuple(empty.values())).with_doubts(*doubts)
+
+    def with_doubts(self, *doubts: Doubt) -> "LabelledFrames":
+        return replace(self, doubts=(*self.doubts, *doubts))
 
     def with_remarks(self, *remarks: str) -> "LabelledFrames":
-        return replace(self, remarks=(*self.remarks, *remarks))
+        return self.with_doubts(*plain(*remarks))
 
     def with_parts(self, parts: Sequence[str]) -> "LabelledFrames":
         """Only these of its parts, in this order."""

@@ -1,46 +1,93 @@
-"""Where the videos and images of one source of labels are on this machine, and which of them are missing."""
+"""The candidates that ``learn`` has for the videos and images of a source, and what it says of the choice."""
 
-from collections.abc import Collection
+import glob
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
-from retracker.detection.labels.default_video import DefaultVideo
-from retracker.detection.labels.search_notes import ByVideo, SearchNotes, Videos
-from retracker.media.extracted_frames import VIDEOS
+from retracker.media.folders import is_picture
 from retracker.media.labels.copies import are_copies
+from retracker.media.labels.doubts import Doubt, Kind, plain
 from retracker.media.labels.frame_rate import uneven_rate
-from retracker.media.labels.moved import Match, SearchedFolder
-from retracker.media.labels.nearby import find_image, find_video, image_file
+from retracker.media.labels.moved import SearchedFolder
+from retracker.media.labels.nearby import (
+    find_image,
+    image_file,
+    other_namesake,
+    videos_named,
+    videos_near,
+    wanted_image,
+)
+from retracker.media.labels.pairings import PAIR_THEM
 from retracker.media.labels.records import (
+    MAX_LISTED,
     NO_VIDEO,
     Label,
     LabelFile,
     LabelledVideo,
     StoredVideo,
-    folder_of,
-    listed,
     other_length,
+    stem_of,
 )
-from retracker.media.labels.tracked_video import knows_its_images
-from retracker.media.labels.video_names import are_of_one_series, namesakes, num_shared_folders
-from retracker.media.labels.videos import labels_of_video, placed_labels
+from retracker.media.labels.resolving import Evidence, Fit, Match, Wanted, resolve, resolve_all
+from retracker.media.labels.tracked_video import knows_its_images, tracked_files, tracked_video
+from retracker.media.labels.videos import placed_labels, wanted_video
+from retracker.media.stills import Stills
+from retracker.media.track_files import is_npz
+
+MAX_FILES = 50  # that a remark names
+LEFT_OUT = "frames are left out"
+MISSING = Kind(
+    f"{LEFT_OUT} whose image or video is missing",
+    f"name the folder that holds it with --video, or {PAIR_THEM}",
+    is_loss=True,
+    limit=MAX_FILES,
+)
+UNDECIDED = Kind(f"{LEFT_OUT} whose file is in doubt", PAIR_THEM, is_loss=True, limit=MAX_FILES)
+NAMELESS = Kind(
+    "labels that do not say which video they are of are left out",
+    "give both the same name, or name that video with --video",
+    is_loss=True,
+)
+GUESSED = Kind("a file had to be guessed", f"if that is wrong, {PAIR_THEM}", limit=MAX_FILES)
+REPLACED = Kind("a video is used that is not the file that was labelled", f"if that is wrong, {PAIR_THEM}")
+STILLS = Kind(
+    "images that are no single series are taken as photographs", "t counts them by name, capitals first"
+)
+
+ByVideo = dict[StoredVideo, list[list[Label]]]  # the labels of each frame
+Videos = dict[StoredVideo, LabelledVideo]
+
+
+class Search(NamedTuple):
+    """Where to look for the files of a source, beside the places that it names."""
+
+    given: LabelledVideo  # as --video
+    folder: SearchedFolder  # the same, if it is a folder
+    earlier: Sequence[LabelledVideo]  # the videos of earlier sources, also those that are missing
+    is_for_one: bool  # there is no other source for which --video may be meant
 
 
 class SourceMedia:
-    """The search for the videos and images of a source. It keeps what users must be told of it."""
+    """The search for the videos and images of a source."""
 
-    def __init__(
-        self, source: Path | None, given: LabelledVideo, folder: SearchedFolder, *, is_alone: bool
-    ) -> None:
+    def __init__(self, source: Path | None, search: Search) -> None:
         """``source`` is None for labels in memory."""
         self.path = source or Path()
-        self.folder = folder
-        self.is_alone = is_alone
-        self.notes = SearchNotes(self.path, folder.root, is_alone=is_alone)
-        self._choice = DefaultVideo(self.path, given, self.folder, self.notes, is_alone=is_alone)
-        self.given = self._choice.given
-        self.default, self._is_guessed = (self.given, False) if source is None else self._choice.choose()
-        self._tracked = self._choice.tracked
+        self.folder = search.folder
+        self.doubts: list[Doubt] = []
+        self._is_for_one = search.is_for_one
+        self._earlier = search.earlier
+        given = NO_VIDEO if self.folder.is_of_videos else self._or_stills(search.given)
+        self._given = NO_VIDEO if given.frames is None else given
+        self._undecided: dict[str, tuple[LabelledVideo, ...]] = {}  # the candidates, by the stored path
+        # The video of labels that name none: the one that a result was tracked in, or a table's namesake.
+        self._tracked = tracked_video(self.path)
+        own = self._tracked if self._tracked.name else StoredVideo(stem_of(self.path.name), self.path.name)
+        self._own = wanted_video(own, [], self.path)
+        self._own_match = Match(self._given, Evidence.STATED) if source is None else self._own_video()
+        self.default = self._or_stills(self._own_match.video)
 
     def default_with_search(self) -> LabelledVideo:
         """Give the video that the source is read for, and let a result find its images below the folder."""
@@ -49,173 +96,212 @@ class SourceMedia:
 
     def videos(self, by_video: ByVideo, file: LabelFile) -> Videos:
         """Find each labelled video. Raises ValueError if the only one is not the one that was given."""
-        if photograph := self._choice.photograph(by_video, self.default):
-            self.notes.add(f"its labels are taken to be of {photograph.path}")
+        if photograph := self._photograph(by_video):
+            self.doubts.append(GUESSED.of(f"its labels are taken to be of {photograph.path}"))
             return dict.fromkeys(by_video, photograph)
-        videos = {stored: self._video_nearby(stored, by_video, file) for stored in by_video}
-        films = [stored for stored in videos if not stored.is_stills]
-        if file.unpack_video is None:
-            videos |= self._moved_videos(
-                {stored: videos[stored] for stored in films if stored.name}, by_video
-            )
-        videos = {stored: self._choice.or_stills(video) for stored, video in videos.items()}
-
-        if len(videos) == len(films) == 1:
-            [stored] = films
-            if videos[stored] == NO_VIDEO and self._may_be_renamed(stored):
-                labels = [label for labels in by_video[stored] for label in placed_labels(labels)]
-                labels_of_video({stored: labels}, self.default, self.path)
+        videos = dict.fromkeys(by_video, NO_VIDEO)
+        named = {}
+        for stored, frames in by_video.items():
+            if stored.frames is not None:
+                videos[stored] = LabelledVideo(None, in_memory=stored.frames)
+            elif file.unpack_video is not None:
+                videos[stored] = LabelledVideo(file.unpack_video(stored))
+            elif stored.name and not stored.is_stills:
+                labels = [label for labels in frames for label in placed_labels(labels)]
+                named[stored] = wanted_video(stored, labels, self.path)
+            elif len(by_video) == 1 and not stored.is_stills:
                 videos[stored] = self.default
-                self.notes.add(f"{stored.title} is taken to be {self.default.title}")
-            elif self._is_guessed and not stored.name and videos[stored] is self.default:
-                origin = f" (they were made on {self._tracked.path})" if self._tracked.path else ""
-                self.notes.add(f"its labels are taken to be of {self.default.title}{origin}")
+                self._note({self._own: self._own_match})
+        matches = self._named_videos(list(named.values()), may_be_renamed=len(by_video) == 1)
+        videos |= {stored: self._or_stills(matches[wanted].video) for stored, wanted in named.items()}
         self._note_surprises(videos, file.program)
-        self.notes.add_unproven(videos, by_video)
         return videos
 
     def with_moved_images(self, by_video: ByVideo) -> ByVideo:
         """Give the labels whose images or packages lie below the folder the paths of these."""
-        frames = [labels for of_video in by_video.values() for labels in of_video]
-        first_labels = {image_file(labels[0]): labels[0] for labels in frames if image_file(labels[0])}
-        nearby = {path: find_image(label, self.path) for path, label in first_labels.items()}
-        matches = self.folder.files(nearby)
+        paths = dict.fromkeys(image_file(labels[0]) for frames in by_video.values() for labels in frames)
+        nearby = dict(wanted_image(path, self.path) for path in paths if path)
+        below = {wanted: self.folder.files(wanted.stored.path) for wanted in nearby}
         # The folder may also be meant for the videos from which the images were extracted.
-        prefers_folder = all(nearby.values()) and all(one.is_stills or one.is_listed for one in by_video)
-        for path, file in nearby.items():
-            if file is not None and self._gives_way(path, file, matches[path], prefers_folder=prefers_folder):
-                nearby[path] = None
-        taken = {file.resolve() for file in nearby.values() if file is not None}
-        found = self._accepted({path: matches[path] for path in nearby if nearby[path] is None}, taken)
-        self.notes.add_joined_folders({**nearby, **found})
+        has_videos = not all(one.is_stills or one.is_listed for one in by_video)
+        matches = self._resolved(nearby, below, may_prefer=not has_videos)
+        moved = {wanted: match for wanted, match in matches.items() if match.video not in nearby[wanted]}
+        self._note(moved)
+        files = {wanted.stored.path: match.video.path for wanted, match in moved.items() if match.video.path}
+        # The file that lies nearby is another label's, or only one of several.
+        lost = {one.stored.path: None for one, match in moved.items() if nearby[one] and not match.evidence}
+        self.doubts += map(self._on_missing, lost)
 
-        def moved(label: Label) -> Label:
-            if (file := found.get(image_file(label))) is None:
+        def at_its_place(label: Label) -> Label:
+            if (file := files.get(image_file(label))) is None:
                 return label
             if label.video.package:
                 return label._replace(video=label.video._replace(package=str(file.absolute())))
             return label._replace(image=str(file.absolute()))
 
-        return {
-            stored: [list(map(moved, labels)) for labels in of_video] for stored, of_video in by_video.items()
+        kept = {
+            stored: [
+                list(map(at_its_place, labels)) for labels in frames if image_file(labels[0]) not in lost
+            ]
+            for stored, frames in by_video.items()
         }
+        return {stored: frames for stored, frames in kept.items() if frames}
 
     def note_missing(self, label: Label, video: LabelledVideo) -> bool:
         """Note the files for want of which a label's frame has no image. Returns whether there are any."""
         is_frame = video != NO_VIDEO and not (video.is_images and label.image)
         if is_frame or find_image(label, self.path) is not None:
             return False
-        wanted = self._choice.wanted if self._choice.wanted.title in self.notes.doubts else self._tracked
-        stored = label.video if label.video.name else wanted
+        stored = label.video if label.video.name else self._tracked
         names = ["" if stored.is_stills or video != NO_VIDEO else stored.title, image_file(label)]
-        self.notes.add_missing(list(filter(None, names)))
+        if not any(names) and self._own.stored.title in self._undecided:
+            names = [self._own.stored.title]
+        self.doubts += [self._on_missing(name) for name in names if name] or [NAMELESS.of()]
         return True
 
-    def _note_surprises(self, videos: Videos, program: str) -> None:
-        """Note videos of another length or with a rival."""
-        used = [video.place for video in videos.values() if video.place]
-        lengths = (other_length(*pair) or uneven_rate(program, *pair) for pair in videos.items())
-        self.notes.add(*lengths)
-        for stored, video in videos.items():
-            if video.is_stills and video.is_images and not stored.name:
-                order = "photographs, as they are no single series; t counts them by name, capitals first"
-                self.notes.add(f"the images in {video.path} are taken as {order}")
-            if video.path and self._tracked.is_other_file(video.path):
-                remedy = "if it is another recording, name the folder of the right one with --video"
-                self.notes.add(f"{video.path} is used, but is not the file that was tracked; {remedy}")
-            if video.path and (rival := self._rival(stored, video)) and rival.resolve() not in used:
-                self.notes.add_choice(video.path, rival)
+    def _own_video(self) -> Match:
+        """Choose among the video that was given, the one that was tracked, and those of the source's name."""
+        wanted, given = self._own, self._given
+        if self._is_for_one and given != NO_VIDEO and wanted.stated is None:
+            if self._tracked.name:
+                match = resolve(wanted, [given])
+                return match if match.evidence else Match(given, Evidence.ONLY)
+            return Match(given, Evidence.ONLY if other_namesake(self.path, given) else Evidence.STATED)
 
-    def _rival(self, stored: StoredVideo, video: LabelledVideo) -> Path | None:
-        """Find another file of a video's name that has moved with the labels, while its path was reused."""
-        if not (stored.num_frames or stored.is_listed) or video.place is None or video is self.given:
-            return None
-        near = (folder / video.place.name for folder in (self.path.parent, self.path.parent / VIDEOS))
-        return next((file for file in near if file.exists() and not are_copies(file, video.place)), None)
+        nearby = [*map(LabelledVideo, tracked_files(self.path)), *self._named_like_source()]
+        nearby += videos_near(wanted) if self._tracked.name else []
+        nearby += [*filter(wanted.is_namesake, [given]), *self._of_earlier_sources(wanted)]
+        below = self.folder.videos(wanted.stored.name)
+        if nearby or below or self._tracked.name or wanted.stated:
+            return self._resolved({wanted: nearby}, {wanted: below}, may_prefer=True)[wanted]
+        others = [*self._earlier, *map(LabelledVideo, self.folder.video_files)]
+        match = resolve(wanted, others if given == NO_VIDEO else [given])
+        return Match() if match.evidence and match.video.frames is None else match
 
-    def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
-        """A video that the source holds, that was given, or that lies where the source says or near it."""
-        if stored.frames is not None:
-            return LabelledVideo(None, in_memory=stored.frames)
-        if file.unpack_video is not None:
-            return LabelledVideo(file.unpack_video(stored))
-        if stored.is_stills:
-            return NO_VIDEO
-        if not stored.name:
-            return self.default if len(by_video) == 1 else NO_VIDEO
-        is_given = stored in namesakes(by_video, self.given)
-        found = find_video(stored, self.path)
-        video = self.given if is_given and (self.is_alone or found is None) else LabelledVideo(found)
-        # Of namesakes from several folders, at most one is the file that was found.
-        rivals = {one.path for one in namesakes(by_video, video)}
-        if not rivals <= {stored.path}:
-            return NO_VIDEO
-        if video is self.given and video.place and not self.is_alone:  # it may be another source's namesake
-            if are_of_one_series(folder_of(stored.path), video.place.parent.name):
-                return NO_VIDEO
-            self.notes.add(f"{stored.title} is taken to be {video.title}")
-        return video
+    def _of_earlier_sources(self, wanted: Wanted) -> list[LabelledVideo]:
+        """Another source has a claim to these, so a namesake counts only if its whole path fits."""
+        return [video for video in self._earlier if wanted.is_end_of(video) and video.frames is not None]
 
-    def _moved_videos(self, nearby: Videos, by_video: ByVideo) -> Videos:
-        """Find those videos below the folder that are not near the source, or only as a namesake."""
-        differing = [stored for stored, video in nearby.items() if stored.is_other_file(video.path)]
-        lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing
-        matches = self.folder.videos(nearby)
-        has_all = not lost
-        for stored, video in nearby.items():
-            is_settled = stored.num_bytes is not None or video is self.given
-            if video.path is None or is_settled:
-                continue
-            has_proof = not stored.is_listed and find_image(by_video[stored][0][0], self.path) is not None
-            prefers_folder = has_all and not has_proof
-            if self._gives_way(stored.path, video.path, matches[stored], prefers_folder=prefers_folder):
-                lost.append(stored)
-        taken = {video.place for video in nearby.values()}
-        found = self._accepted({stored.title: matches[stored] for stored in lost}, taken)
-        for stored in differing:
-            if stored.title not in found:
-                problem = f"{nearby[stored].path} is used, but is not the file that was labelled"
-                self.notes.add(f"{problem}; if videos were renamed, first open their folder in the app")
-        return {stored: LabelledVideo(found[stored.title]) for stored in lost if stored.title in found}
+    def _named_like_source(self) -> list[LabelledVideo]:
+        """List the videos and the folder of frames that lie beside the source, or beside the given video."""
+        videos = videos_named(self.path.stem, self.path.parent)
+        if self.path.is_file() and self.path.with_suffix("").is_dir():
+            videos.append(LabelledVideo(self.path.with_suffix("")))
+        return videos or (videos_named(self.path.stem, self._given.place.parent) if self._given.place else [])
 
-    def _gives_way(self, stored: str, file: Path, match: Match, *, prefers_folder: bool) -> bool:
-        """Tell whether a namesake below the folder is taken instead of a file; else name the choice.
+    def _named_videos(self, named: Sequence[Wanted], *, may_be_renamed: bool) -> dict[Wanted, Match]:
+        """Resolve the videos that the labels name. The only one may be the default under another name."""
+        nearby = {wanted: videos_near(wanted) or self._of_earlier_sources(wanted) for wanted in named}
+        given = {
+            wanted: [*filter(wanted.is_namesake, [self._given]), *self.folder.videos(wanted.stored.name)]
+            for wanted in named
+        }
+        matches = self._resolved(nearby, given, may_prefer=True)
 
-        It is if it fits the stored path better, or if the folder can have been given for nothing else.
+        is_given = self._is_for_one and self.default is self._given
+        is_photographs = self.default.is_stills and self.default.is_images
+        has_default = self.default != NO_VIDEO and (is_given or self.default.stem == self.path.stem)
+        if may_be_renamed and has_default and not is_photographs:
+            for wanted in (one for one in named if matches[one] == Match()):
+                matches[wanted] = resolve(wanted, [self.default])
+                if is_given and not matches[wanted].evidence:
+                    mismatch = f"holds the labels of {wanted.stored.title}, not of {self.default.title}"
+                    raise ValueError(f"{self.path}: {mismatch}; if it is that, {PAIR_THEM}")
+        self._note(matches)
+        return matches
+
+    def _resolved(
+        self,
+        nearby: Mapping[Wanted, Sequence[LabelledVideo]],
+        given: Mapping[Wanted, Sequence[LabelledVideo]],
+        *,
+        may_prefer: bool,
+    ) -> dict[Wanted, Match]:
+        """Resolve among the files nearby and those of --video.
+
+        If that option would be of no use to the only source, it was given to overrule the files nearby.
         """
-        is_outside = not self.folder.holds(file)
-        if match.file is None:
-            if is_outside and match.namesakes:
-                self.notes.add_choice(file, match.namesakes[0])
-            return False
-        if match.file.resolve() == file.resolve():
-            return False
-        has_moved = (self.path.parent / stored).resolve() != file.resolve()
-        fits_better = has_moved and num_shared_folders(stored, match.file) > num_shared_folders(stored, file)
-        if fits_better:
-            return True
-        if prefers_folder and self.is_alone and self.folder.may_replace(file, match.file):
-            self.notes.add_choice(match.file, file)
-            return True
-        self.notes.add_choice(file, match.file)
-        return False
+        matches = resolve_all({wanted: [*nearby[wanted], *given[wanted]] for wanted in nearby})
+        is_needed = any(match == Match() or self.folder.holds(match.video) for match in matches.values())
+        is_file = self._given != NO_VIDEO and not self._given.is_images
+        if not (self._is_for_one and may_prefer and (is_file or not is_needed)):
+            return matches
+        for wanted, match in resolve_all(given).items():
+            former = matches[wanted]
+            if match.evidence and not former.evidence:
+                matches[wanted] = match._replace(others=former.others)
+            elif self._is_rival(former.video, match.video) and wanted.fit(match.video) >= wanted.fit(
+                former.video
+            ):
+                matches[wanted] = match._replace(others=(former.video,))
+        return matches
 
-    def _may_be_renamed(self, stored: StoredVideo) -> bool:
-        """Whether the default may stand for the source's only video, which was not found."""
-        if self.default == NO_VIDEO or stored.title in self.notes.doubts:
-            return False
-        if self.default.is_stills and self.default.is_images:
-            return False
-        if self.default is self.given:
-            return self.is_alone
-        return self.folder.root is None or self.default.stem == self.path.stem
+    def _note(self, matches: Mapping[Wanted, Match]) -> None:
+        """Say which files were guessed, and keep the candidates of those that are in doubt."""
+        taken = {match.video.place for match in matches.values()}
+        for wanted, match in matches.items():
+            if match.evidence not in (Evidence.NONE, Evidence.STATED):
+                free = (other for other in match.others if other.place not in taken)
+                rivals = (other for other in free if self._is_rival(other, match.video))
+                self.doubts += self._on_choice(wanted, match, next(rivals, None))
+            elif match.others:
+                self._undecided[wanted.stored.title] = match.others
 
-    def _accepted(self, matches: dict[str, Match], taken: Collection[Path | None]) -> dict[str, Path]:
-        """The files that were found below the folder, unless other labels have ``taken`` them."""
-        files = {name: match.file for name, match in matches.items() if match.file is not None}
-        found = {name: file for name, file in files.items() if file.resolve() not in taken}
-        self.notes.doubts |= {name: one.namesakes for name, one in matches.items() if one.namesakes}
-        if found:
-            pairs = [f"{name} is {file}" for name, file in found.items()]
-            self.notes.add(f"found by name below {self.folder.root}: {listed(pairs)}")
-        return found
+    def _on_choice(self, wanted: Wanted, match: Match, rival: LabelledVideo | None) -> Iterator[Doubt]:
+        """Name a file unless its contents prove it, or it lies where the labels say and has no rival."""
+        stored, video = wanted.stored, match.video
+        if stored.is_other_file(video.path):
+            yield REPLACED.of(video.title)
+        is_in_place = match.evidence is Evidence.PATH or (match.evidence is Evidence.NAME and not stored.path)
+        if is_in_place and rival is None:
+            return
+        if match.evidence < Evidence.NAME or wanted.fit(video) is not Fit.SAME:
+            is_table = wanted is self._own and not self._tracked.name
+            claim = "its labels are taken to be of" if is_table else f"{stored.title} is taken to be"
+            yield GUESSED.of(f"{claim} {video.title}" + (f" and not {rival.title}" if rival else ""))
+
+    def _note_surprises(self, videos: Videos, program: str) -> None:
+        for stored, video in videos.items():
+            self.doubts += plain(other_length(stored, video) or uneven_rate(program, stored, video))
+            if video.is_stills and video.is_images and not stored.name:
+                self.doubts.append(STILLS.of(video.title))
+
+    def _is_rival(self, other: LabelledVideo, video: LabelledVideo) -> bool:
+        """A copy is none, and neither are the many namesakes that one folder of recordings may have."""
+        if other.place is None or video.place is None or are_copies(other.place, video.place):
+            return False
+        return not (self.folder.holds(video) and self.folder.holds(other))
+
+    def _on_missing(self, name: str) -> Doubt:
+        if name not in self._undecided:
+            return MISSING.of(name)
+        titles = [video.title for video in self._undecided[name]]
+        further = " or another" if len(titles) > MAX_LISTED else ""
+        return UNDECIDED.of(f"{name} may be {' or '.join(titles[:MAX_LISTED])}{further}")
+
+    def _or_stills(self, video: LabelledVideo) -> LabelledVideo:
+        """Take a folder whose images are no series as photographs. A result finds its images by itself."""
+        if video.path is None or not video.path.is_dir() or video.frames is not None or is_npz(self.path):
+            return video
+        if (video.path / self.path.stem).is_dir():
+            return video
+        folder = self.folder if video.path == self.folder.root else SearchedFolder(video.path)
+        return folder.photographs or video
+
+    def _photograph(self, by_video: ByVideo) -> LabelledVideo | None:
+        """Find the image that a table of one frame is named after, in the given folder or beside it."""
+        stem = stem_of(self.path.name)
+        is_stated = self._own_match.evidence is Evidence.STATED and not self.default.is_images
+        frames = self.default.frames if self.default.stem == stem else None
+        has_video = frames is not None and frames.declared() != 1
+        if not self.path.is_file() or self._tracked.name or is_stated or has_video:
+            return None
+        first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
+        places = {(one.frame, one.image, one.video.path, one.video.name or stem) for one in first_labels}
+        if places != {(0, "", "", stem)}:
+            return None
+        for folder in filter(None, [self.folder.root, self.path.parent]):
+            for file in sorted(folder.glob(f"{glob.escape(self.path.stem)}.*")):
+                if is_picture(file) and file.stem == self.path.stem:
+                    return LabelledVideo(file, in_memory=Stills(file))
+        return None

@@ -19,8 +19,10 @@ from retracker.detection.labels.animals import (
 from retracker.detection.labels.distinct_frames import DistinctFrames
 from retracker.detection.labels.frames import LabelledFrame, LabelledFrames, SourceCount
 from retracker.detection.labels.landmarks import still_parts
+from retracker.detection.labels.media import Search
 from retracker.detection.labels.merging import Frame, Statement, merged
 from retracker.detection.labels.sources import SourceFrame, read_source, title_of
+from retracker.media.labels.doubts import Doubt, Kind, plain, sentences
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -32,7 +34,6 @@ from retracker.media.labels.records import (
     Label,
     LabelledVideo,
     StoredVideo,
-    counted,
     listed,
 )
 from retracker.media.sources import open_frames
@@ -40,6 +41,24 @@ from retracker.results.tracked_frames import Progress, silently
 
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
 IN_MEMORY = "labels in memory"  # what the overview calls such a source
+UNUSED_VIDEO = Kind("The video that was given is not used, as the labels have videos or images of their own")
+UNREAD_WORK = Kind(
+    "The labels that the browser app keeps are not read", "name their file to learn them", is_loss=True
+)
+LOOSE_EDGE = Kind("The skeleton has lines to parts without labels")
+LANDMARK = Kind(
+    "Points that stay in place while the animal moves are learnt as landmarks",
+    "if they are parts of the animal, add --landmarks none",
+)
+STILL_PART = Kind(
+    "Points that stay in place while the others move are learnt as parts of the animal",
+    "if they belong to none, name them with --landmarks",
+)
+NO_LANDMARKS = Kind("The landmarks are not learnt", is_loss=True)
+UNLABELLED_PART = Kind("Parts that are labelled in no frame are left out")
+OUTSIDE = Kind("Labels outside their images are left out", is_loss=True)
+HIDDEN = Kind("Empty labels are learnt as hidden parts")
+UNKNOWN = Kind("Empty labels count as unknown, not as hidden")
 
 
 def read_labelled_frames(
@@ -73,36 +92,33 @@ def read_labelled_frames(
     given = _given(video)
     folder = SearchedFolder(given.path if given.path and given.path.is_dir() else None)
     frames = DistinctFrames()
-    remarks: list[str] = []
+    doubts: list[Doubt] = []
     edges: Edges = ()
     empty_frames: list[LabelledFrame] = []
     counts = []
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
-        likeliest = given if video is not None or not isinstance(source, Path) else frames.video_for(source)
-        read = read_source(
-            source, likeliest, folder, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1
-        )
+        search = Search(given, folder, frames.videos(), is_for_one=len(sources) == 1)
+        read = read_source(source, search, KEPT_BYTES - frames.num_bytes, progress)
         num_earlier = len(frames.frames)
         indices = [frames.add(frame, title_of(source)) for frame in read.frames]
         empty_frames += read.empty_frames
         edges = tuple(dict.fromkeys(edges + read.edges))
-        remarks += [f"{title_of(source)}{remark}." for remark in read.remarks]
+        doubts += [
+            one._replace(source=str(source)) if isinstance(source, Path) else one for one in read.doubts
+        ]
         if isinstance(source, Path) or len(sources) > 1:
             name = str(source) if isinstance(source, Path) else IN_MEMORY
             num_shared = sum(index < num_earlier for index in indices)
             counts.append(SourceCount(name, len(indices), num_shared, _files_of(read.frames)))
     if not frames.frames:
         found = "frames without an animal" if empty_frames else "results without corrections that can be used"
-        raise ValueError(
-            " ".join(
-                [f"the labels have no labelled frame to learn from, only {found}.", *remarks[:MAX_LISTED]]
-            )
-        )
+        refusal = f"the labels have no labelled frame to learn from, only {found}."
+        raise ValueError(" ".join([refusal, *sentences(doubts)[:MAX_LISTED]]))
     frames.check_crops()
-    remarks += frames.remarks() + _unused_video(given, frames, empty_frames) + _unread_work(sources)
+    doubts += frames.doubts + _unused_video(given, frames, empty_frames) + _unread_work(sources)
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
-    labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
+    labels = replace(labels, doubts=(*doubts, *labels.doubts), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
 
 
@@ -113,21 +129,21 @@ def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:
 
 def _unused_video(
     given: LabelledVideo, frames: DistinctFrames, empty_frames: Sequence[LabelledFrame]
-) -> list[str]:
+) -> list[Doubt]:
     """Say that a video file was given on which no source was read."""
     used = frames.places() | {frame.recording for frame in empty_frames}
     if given.place is None or given.is_images or str(given.place) in used:
         return []
-    return [f"{given.path} is not used, as the labels have videos or images of their own."]
+    return [UNUSED_VIDEO.of(given.title)]
 
 
-def _unread_work(sources: Sequence[str | Path | Sequence[Label]]) -> list[str]:
+def _unread_work(sources: Sequence[str | Path | Sequence[Label]]) -> list[Doubt]:
     """Name the files in which the browser app has saved its work on these sources, unless they are given."""
     paths = [Path(source) for source in sources if isinstance(source, str | Path)]
     given = {path.resolve() for path in paths}
     homes = [path.parent if path.name == CONFIG else path for path in paths]
     return [
-        f"The labels that the browser app keeps in {project} are not read; name that file to learn them."
+        UNREAD_WORK.of(str(project))
         for project in dict.fromkeys(map(project_file, homes))
         if project.is_file() and project.resolve() not in given
     ]
@@ -142,10 +158,8 @@ def _with_edges(labels: LabelledFrames, edges: Edges) -> LabelledFrames:
         return part if part in parts else spellings.get(folded(part), part)
 
     edges = tuple(dict.fromkeys((respelt(one), respelt(other)) for one, other in edges))
-    labels = replace(labels, edges=edges)
-    if unknown := [part for edge in edges for part in edge if part not in parts]:
-        return labels.with_remarks(f"The skeleton has lines to parts without labels ({counted(unknown)}).")
-    return labels
+    loose = [LOOSE_EDGE.of(part) for edge in edges for part in edge if part not in parts]
+    return replace(labels, edges=edges).with_doubts(*loose)
 
 
 def _with_landmarks(
@@ -156,16 +170,8 @@ def _with_landmarks(
     still, is_sure = still_parts(labels)
     still = _new_parts(still, known)
     if still and is_sure and landmarks is None:
-        return _laid_out(frames, known, (), still, may_guess=may_guess).with_remarks(
-            f"Points that stay in place while the animal moves are learnt as landmarks ({counted(still)}). "
-            "If they are parts of the animal, add --landmarks none."
-        )
-    if still:
-        return labels.with_remarks(
-            f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
-            "of the animal; if they belong to none, name them as landmarks (--landmarks)."
-        )
-    return labels
+        return _laid_out(frames, known, (), still, may_guess=may_guess).with_doubts(LANDMARK.of(*still))
+    return labels.with_doubts(*map(STILL_PART.of, still))
 
 
 def _new_parts(parts: Sequence[str], known: Known) -> list[str]:
@@ -229,15 +235,15 @@ def _laid_out(
         try:
             labels = replace(labels, landmarks=_with_points(of_landmarks, all_labels, known))
         except ValueError as error:
-            labels = labels.with_remarks(f"The landmarks are not learnt: {error}.")
+            labels = labels.with_doubts(NO_LANDMARKS.of(str(error)))
     learnt = {*labels.parts, *(labels.landmarks.parts if labels.landmarks else ())}
-    if unused := [label.part for label in all_labels if label.part not in learnt]:
-        remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
+    unused = dict.fromkeys(label.part for label in all_labels if label.part not in learnt)
+    doubts = [*plain(*on_changes, *remarks, *on_tracks), *map(UNLABELLED_PART.of, unused), *labels.doubts]
     # Landmarks that were listed among the parts keep their places in the results.
     order = tuple(
         part for part in dict.fromkeys(one.part for one in all_labels) if folded(part) in among_parts
     )
-    return replace(labels, remarks=(*on_changes, *remarks, *on_tracks, *labels.remarks), order=order)
+    return replace(labels, doubts=tuple(doubts), order=order)
 
 
 def _check_landmarks(landmarks: Collection[str], labels: Sequence[Label]) -> None:
@@ -281,22 +287,18 @@ def _with_points(
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
 
-    remarks = list(animals.remarks)
-    if outside:
-        remarks.append(f"Labels outside their images are left out ({counted(outside)}).")
-    if are_skipped.any():
-        remarks.append(f"Empty labels are learnt as hidden parts: {_by_part(are_skipped, animals)}.")
-    if (are_unknown := animals.empty & ~are_skipped).any():
-        remarks.append(f"Empty labels count as unknown, not as hidden: {_by_part(are_unknown, animals)}.")
+    doubts = [*plain(*animals.remarks), *map(OUTSIDE.of, outside)]
+    doubts += map(HIDDEN.of, _by_part(are_skipped, animals))
+    doubts += map(UNKNOWN.of, _by_part(animals.empty & ~are_skipped, animals))
     return LabelledFrames(
         parts=animals.parts,
         individuals=animals.individuals,
         names=names,
         frames=tuple(result),
-        remarks=tuple(remarks),
+        doubts=tuple(doubts),
     )
 
 
-def _by_part(cells: Bool[np.ndarray, "F A P"], animals: Animals) -> str:
+def _by_part(cells: Bool[np.ndarray, "F A P"], animals: Animals) -> list[str]:
     counts = Counter(animals.parts[part] for part in cells.nonzero()[2])
-    return listed(f"{count} of {part}" for part, count in counts.most_common())
+    return [f"{count} of {part}" for part, count in counts.most_common()]

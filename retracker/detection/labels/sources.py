@@ -15,16 +15,15 @@ from retracker.detection.crops import Image
 from retracker.detection.labels.animals import check_counts
 from retracker.detection.labels.cells import is_answer
 from retracker.detection.labels.frames import LabelledFrame
-from retracker.detection.labels.media import SourceMedia
-from retracker.detection.labels.search_notes import ByVideo, Videos
+from retracker.detection.labels.media import ByVideo, Search, SourceMedia, Videos
 from retracker.media.folders import is_result
+from retracker.media.labels.doubts import Doubt, Kind, plain, sentences
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame, video_frames
 from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
-from retracker.media.labels.moved import SearchedFolder
 from retracker.media.labels.nearby import find_image
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
@@ -45,17 +44,22 @@ from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
 NOT_LEARNT = {
-    Provenance.PREDICTED: "predictions are left out",
-    Provenance.REJECTED: "labels that are marked as wrong are left out",
+    Provenance.PREDICTED: Kind("predictions are left out"),
+    Provenance.REJECTED: Kind("labels that are marked as wrong are left out"),
 }
-UNLISTED = "points that are not under Names are left out, as in the app"
-NO_LABEL = "frames without a label are left out"
-NO_CHANGE = "frames without a label are passed over, and keep any labels of other sources"
-NO_IMAGE = "frames are left out whose image cannot be read"
-OTHER_IMAGE = "images that are cropped, or are not their video's frames, are used without it"
-MISSING_IMAGE = "images that are missing are taken from their video"
-DAMAGED_IMAGE = "images that cannot be read are taken from their video"
-OTHER_VIDEO = "frames are left out that have no image, and whose video differs from the other labelled images"
+UNLISTED = Kind("points that are not under Names are left out, as in the app", is_loss=True)
+UNNAMED = Kind("points without a name are left out", is_loss=True)
+INCOMPLETE = Kind("labels that lack x or y are left out", is_loss=True)
+NO_LABEL = Kind("frames without a label are passed over, and keep any labels of other sources")
+NO_IMAGE = Kind("frames are left out whose image cannot be read", is_loss=True)
+LOST_CROP = Kind("frames are left out whose image is missing and may have been cropped", is_loss=True)
+OTHER_IMAGE = Kind("images that are cropped, or are not their video's frames, are used without it")
+MISSING_IMAGE = Kind("images that are missing are taken from their video")
+DAMAGED_IMAGE = Kind("images that cannot be read are taken from their video")
+OTHER_VIDEO = Kind(
+    "frames are left out that have no image, and whose video differs from the other labelled images",
+    is_loss=True,
+)
 
 
 class SourceFrame(NamedTuple):
@@ -76,7 +80,7 @@ class SourceLabels(NamedTuple):
     """All that one source of labels gives."""
 
     frames: list[SourceFrame]
-    remarks: list[str]
+    doubts: list[Doubt]
     edges: Edges
     empty_frames: list[LabelledFrame]  # in which a person said that there is no animal
 
@@ -86,24 +90,18 @@ def title_of(source: Path | Sequence[Label]) -> str:
 
 
 def read_source(
-    source: Path | Sequence[Label],
-    given: LabelledVideo,
-    folder: SearchedFolder,
-    room: int,
-    progress: Progress,
-    *,
-    is_alone: bool,
+    source: Path | Sequence[Label], search: Search, room: int, progress: Progress
 ) -> SourceLabels:
     """Read the labelled frames of a source. ``room`` bytes of images stay in memory."""
-    media = SourceMedia(source if isinstance(source, Path) else None, given, folder, is_alone=is_alone)
+    media = SourceMedia(source if isinstance(source, Path) else None, search)
     if isinstance(source, Path):
         file = _read_file(source, media.default_with_search())
     else:
         file = named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)
-    if not (is_alone or by_video or left_out) and holds_tracks(media.path):
+    if not (search.is_for_one or by_video or left_out) and holds_tracks(media.path):
         remark = f"has no corrections that can be used, and is passed over ({file.remark})"
-        return SourceLabels([], [remark.removesuffix(" ()")], file.edges, [])
+        return SourceLabels([], plain(remark.removesuffix(" ()")), file.edges, [])
     check_counts([labels for of_video in by_video.values() for labels in of_video])
     for label in file.empty_frames:
         by_video.setdefault(label.video, []).append([label])
@@ -117,19 +115,15 @@ def read_source(
     read, problems = _read_frames(by_video, videos, file.program, media, room, progress)
     frames = [frame for frame in read if frame.labels[0].part]
     empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
-    left_out += problems
 
-    by_problem: dict[str, list[str]] = {}
-    for problem, name in left_out:
-        by_problem.setdefault(problem, []).append(name)
-    remarks = list(filter(None, [file.remark, file.on_placed if frames else ""]))
-    remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
-    remarks += media.notes.remarks() + on_images + on_videos
-    remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
-    if not frames and (is_alone or not empty_frames):
+    doubts = plain(file.remark, file.on_placed if frames else "")
+    doubts += [Kind(f"not used: {reason}", is_loss=True).of() for reason in file.unreadable.values()]
+    doubts += media.doubts + plain(*on_images, *on_videos) + left_out + problems
+    if not frames and (search.is_for_one or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
-        raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
-    return SourceLabels(frames, remarks, file.edges, empty_frames)
+        reasons = "; ".join(sentence.removesuffix(".") for sentence in sentences(doubts))
+        raise ValueError(f"{refusal}: {reasons}" if reasons else refusal)
+    return SourceLabels(frames, doubts, file.edges, empty_frames)
 
 
 def _read_for_each(
@@ -153,7 +147,7 @@ def _read_for_each(
 
 def _read_frames(
     by_video: ByVideo, videos: Videos, program: str, media: SourceMedia, room: int, progress: Progress
-) -> tuple[list[SourceFrame], list[tuple[str, str]]]:
+) -> tuple[list[SourceFrame], list[Doubt]]:
     """Read each video once. Return the usable frames in the file's order, and the problems of frames."""
     places = [(stored, n) for stored in videos for n in range(len(by_video[stored]))]
     decoded_frames = (
@@ -168,11 +162,9 @@ def _read_frames(
         name = _frame_name(labels[0], video)
         own = _own_image(labels[0], media.path) if any(map(is_answer, labels)) else None
         image, shown_in, problem = _image_of(labels, own, decoded, video, media.path)
-        if problem == NO_LABEL and not media.is_alone:
-            problem = NO_CHANGE
         is_missing = problem == NO_IMAGE and media.note_missing(labels[0], video)
         if problem and not is_missing:
-            problems[stored, n] = problem, name
+            problems[stored, n] = problem.of(name)
         if image is not None:
             room -= image.nbytes
             frame = _frame(labels, image, shown_in, name, program)
@@ -186,10 +178,10 @@ def _read_frames(
             )
 
     # A video that was cut or resized after the labelling cannot stand in for an image.
-    changed = {stored for (stored, _), (problem, _) in problems.items() if problem == OTHER_IMAGE}
-    for (stored, n), (problem, name) in problems.items():
-        if problem in (MISSING_IMAGE, DAMAGED_IMAGE) and stored in changed:
-            problems[stored, n] = OTHER_VIDEO, name
+    changed = {stored for (stored, _), doubt in problems.items() if doubt.kind == OTHER_IMAGE}
+    for (stored, n), doubt in problems.items():
+        if doubt.kind in (MISSING_IMAGE, DAMAGED_IMAGE) and stored in changed:
+            problems[stored, n] = doubt._replace(kind=OTHER_VIDEO)
             del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
     return frames, [problems[place] for place in places if place in problems]
@@ -252,13 +244,13 @@ def _read_tracks_folder(root: Path) -> LabelFile:
     return LabelFile("tracks_folder", [label for file in files for label in file.labels], "; ".join(remarks))
 
 
-def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], list[tuple[str, str]]]:
+def _by_people(file: LabelFile) -> tuple[ByVideo, list[Doubt]]:
     """For each video the labels of each frame; and why which others are left out."""
     frames: dict[StoredVideo, dict[object, list[Label]]] = {}
-    left_out: dict[tuple[str, str], None] = {}
+    left_out: dict[Doubt, None] = {}
     for label in file.labels:
         if label.name in file.unlisted:
-            left_out[UNLISTED, label.name] = None
+            left_out[UNLISTED.of(label.name)] = None
             continue
         # A label that is marked as wrong takes back those of earlier sources.
         if label.part and label.provenance is not Provenance.PREDICTED:
@@ -266,20 +258,19 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
         if label.provenance in NOT_LEARNT:
             problem, what = NOT_LEARNT[label.provenance], label.name
         elif not label.part:
-            problem, what = "points without a name are left out", _frame_name(label, NO_VIDEO)
+            problem, what = UNNAMED, _frame_name(label, NO_VIDEO)
         elif label.provenance is Provenance.HIDDEN or is_answer(label):
             continue
         else:
-            problem = "labels that lack x or y are left out"
-            what = f"{label.name} in {_frame_name(label, NO_VIDEO)}"
+            problem, what = INCOMPLETE, f"{label.name} in {_frame_name(label, NO_VIDEO)}"
         if label.has_position or label.provenance is Provenance.PLACED:
-            left_out[problem, what] = None
+            left_out[problem.of(what)] = None
     return {video: list(of_video.values()) for video, of_video in frames.items()}, list(left_out)
 
 
 def _image_of(
     labels: list[Label], image: Image | None, decoded: Image | None, video: LabelledVideo, source: Path
-) -> tuple[Image | None, LabelledVideo, str]:
+) -> tuple[Image | None, LabelledVideo, Kind | None]:
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
     first, placed = labels[0], placed_labels(labels)
     if not any(map(is_answer, labels)):
@@ -296,38 +287,39 @@ def _image_of(
 
     if is_unreadable:
         fate = "frames are left out" if image is None else "images are used alone"
-        return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
+        return image, NO_VIDEO, Kind(f"{video.path} cannot be decoded, so its {fate}", is_loss=image is None)
     if image is None and decoded is None:
         return None, NO_VIDEO, why_none
     if image is None and first.image and any((first.video.crop or ())[:2]):
-        return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
+        return None, NO_VIDEO, LOST_CROP
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
         is_stand_in = image is None and first.image and not video.is_images
-        remark = _why_replaced(first, source) if is_stand_in else ""
-        return decoded, NO_VIDEO if first.video.is_stills or video.is_stills else video, remark
-    return image, NO_VIDEO, "" if video.frames is None or video.is_stills else OTHER_IMAGE
+        kind = _why_replaced(first, source) if is_stand_in else None
+        return decoded, NO_VIDEO if first.video.is_stills or video.is_stills else video, kind
+    return image, NO_VIDEO, None if video.frames is None or video.is_stills else OTHER_IMAGE
 
 
-def _why_replaced(label: Label, source: Path) -> str:
+def _why_replaced(label: Label, source: Path) -> Kind:
     return MISSING_IMAGE if find_image(label, source) is None else DAMAGED_IMAGE
 
 
-def _lacking(label: Label, video: LabelledVideo) -> str:
+def _lacking(label: Label, video: LabelledVideo) -> Kind:
     """Say why a video may not give a label's frame."""
     count = None if video.frames is None else video.frames.declared()
     number = frame_in(label, video)
     if count and (number < 0 or number >= count):
-        return f"frames are left out that lie outside their video, which has the frames 0 to {count - 1}"
+        frames = f"the frames 0 to {count - 1}"
+        return Kind(f"frames are left out that lie outside their video, which has {frames}", is_loss=True)
     return NO_IMAGE
 
 
-def _other_size(label: Label, image: Image) -> str:
-    """Say that an image does not have the size that was labelled; empty if it may have."""
+def _other_size(label: Label, image: Image) -> Kind | None:
+    """Say that an image does not have the size that was labelled, unless it may have."""
     size = image.shape[0], image.shape[1]
     if label.video.size is None or label.video.size == size:
-        return ""
+        return None
     sizes = f"{format_size(size)}, but were labelled at {format_size(label.video.size)}"
-    return f"frames are left out that have {sizes}"
+    return Kind(f"frames are left out that have {sizes}", is_loss=True)
 
 
 def _own_image(label: Label, source: Path) -> Image | None:

@@ -1,36 +1,65 @@
-"""Finding the videos and images of labels where the labels say, or near them."""
+"""The candidates for a label's video or image that lie where the labels say, or near them."""
 
 import os
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
-from retracker.media.folders import is_video
+from retracker.media.folders import is_result, is_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, existing_spelling, stem_of
+from retracker.media.labels.resolving import Wanted, resolve
 
 NUM_ANCESTORS = 3  # folders above a file of labels, in which a stored path may start
 
 
-def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:
-    """A labelled video on this machine: by its path, or by its name near the labels or in the folders."""
-    home = path if path.is_dir() else path.parent
-    above = [home, *home.resolve().parents[:2]]
-    near = [home, *folders, *(folder / "videos" for folder in above)]
-    if stored.path and (found := _locate(stored.path, near, by_name=True)):
-        return found
-    return next(filter(None, (video_named(stored.name, folder) for folder in near)), None)
+def videos_near(wanted: Wanted, *folders: Path) -> list[LabelledVideo]:
+    """List, for each end of a stored path, the nearest file that has it, seen from the labels or the folders.
+
+    As long as none is found, a video may have another ending.
+    """
+    if wanted.home is None:
+        return []
+    above = [wanted.home, *wanted.home.resolve().parents[:2]]
+    near = [wanted.home, *folders, *(folder / "videos" for folder in above)]
+    videos: list[LabelledVideo] = []
+    for places in _places(wanted.stored.title, near, by_name=True):
+        if wanted.stored.path and (file := _first_existing(places)):
+            videos.append(LabelledVideo(file))
+        elif not videos:
+            videos += next(filter(None, (videos_named(wanted.stored.name, one.parent) for one in places)), [])
+    return videos
 
 
-def video_named(stem: str, folder: Path) -> Path | None:
-    """The video file of this name in a folder, whatever its ending."""
+def videos_named(stem: str, folder: Path) -> list[LabelledVideo]:
+    """List the video files of this name in a folder, whatever their endings."""
     stem = normalize("NFC", stem)
-    with suppress(OSError):
+    with suppress(OSError, ValueError):
         similar = (name for name in os.listdir(folder) if stem in normalize("NFC", name))  # a quicker test
-        for name in sorted(name for name in similar if stem_of(name) == stem):
-            file = folder / name
-            if (is_video(file) or LabelledVideo(file).is_tiff) and file.is_file():
-                return file
+        files = (folder / name for name in sorted(similar) if stem_of(name) == stem)
+        videos = (LabelledVideo(file) for file in files if file.is_file() and not is_result(file))
+        return [video for video in videos if video.is_tiff or is_video(video.path or Path())]
+    return []
+
+
+def beginnings(stem: str) -> list[str]:
+    """List the videos that a file may be named after, the longest name first: day2_fixed, and day2."""
+    shorter = [stem[: separator.start()] for separator in re.finditer(r"[-_. ]+", stem)]
+    return [stem, *(name for name in reversed(shorter) if any(map(str.isalpha, name)))]  # else it is a date
+
+
+def other_namesake(table: Path, video: LabelledVideo) -> LabelledVideo | None:
+    """Find another video than this one, beside it or beside a table, after which that table is named."""
+    if video.path is None:
+        return None
+    for stem in beginnings(table.stem):
+        if stem == video.stem:
+            break
+        for folder in (table.parent, video.path.parent):
+            if named := videos_named(stem, folder):
+                return named[0]
     return None
 
 
@@ -39,32 +68,40 @@ def image_file(label: Label) -> str:
     return label.video.package or label.image
 
 
+def wanted_image(stored: str, source: Path) -> tuple[Wanted, list[LabelledVideo]]:
+    """Describe an image or a package, and give the file near the labels whose path ends most like its own."""
+    wanted = Wanted(StoredVideo.at(stored), source)
+    # In DeepLabCut's folders, the images of different videos have the same names.
+    ends = _places(stored, [wanted.home or Path()], by_name=source.suffix == ".slp")
+    file = _first_existing(chain.from_iterable(ends))
+    return wanted, [] if file is None else [LabelledVideo(file)]
+
+
 def find_image(label: Label, path: Path) -> Path | None:
     """Find the image of a label of the file ``path`` on this machine, or the package that holds it."""
     if is_packaged(label, path) and not label.video.package:
         return path
-    if not image_file(label):
-        return None
-    # In DeepLabCut's folders, the images of different videos have the same names.
-    return _locate(image_file(label), [path if path.is_dir() else path.parent], by_name=path.suffix == ".slp")
+    return resolve(*wanted_image(image_file(label), path)).video.path if image_file(label) else None
 
 
 def is_packaged(label: Label, path: Path) -> bool:
     return bool(label.video.package or (label.video.dataset and path.is_file() and path.suffix != ".csv"))
 
 
-def _locate(stored: str, folders: Sequence[Path], *, by_name: bool) -> Path | None:
-    """A stored path on this machine: as it is, or else as much of its end as is found near the folders.
+def _places(stored: str, folders: Sequence[Path], *, by_name: bool) -> Iterator[list[Path]]:
+    """Yield the places of a stored path, and then those of ever shorter ends of it, the nearest first.
 
-    With ``by_name``, that may be the name alone.
+    With ``by_name``, the last end is the name alone.
     """
-    if os.path.isabs(stored) and os.path.exists(stored):
-        return Path(stored)
+    if os.path.isabs(stored):
+        yield [Path(stored)]
     written = PureWindowsPath(stored)
     parts = written.parts[bool(written.anchor) :]
     above = [ancestor for folder in folders for ancestor in folder.resolve().parents[:NUM_ANCESTORS]]
     for start in range(len(parts) if by_name else max(1, len(parts) - 1)):
-        for folder in [*folders, *above] if start < len(parts) - 1 else folders:
-            if found := existing_spelling(folder.joinpath(*parts[start:])):
-                return found
-    return None
+        starts = dict.fromkeys([*folders, *above] if start < len(parts) - 1 else folders)
+        yield [folder.joinpath(*parts[start:]) for folder in starts]
+
+
+def _first_existing(places: Iterable[Path]) -> Path | None:
+    return next(filter(None, map(existing_spelling, places)), None)

@@ -30,7 +30,6 @@ from retracker.media.labels.table_checks import (
     other_numbering,
     other_order,
     other_video,
-    refuse_other_video,
     stated_video,
 )
 from retracker.media.labels.video_columns import VIDEO
@@ -95,8 +94,6 @@ def read_plain_queries(
     if is_npz(path):
         return _arrays(path, columns)
     table = _table(path, columns)
-    if video and is_strict:
-        _refuse_contradiction(Path(path), table, video)
     names, individuals = table.names, table.individuals
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
@@ -108,7 +105,7 @@ def read_plain_queries(
         queries=table.rows,
         names=tuple(names) if any(names) else None,
         size=None,
-        description=_remarks(table, video) if video else "",
+        description=_remarks(Path(path), table, video, is_strict=is_strict) if video else "",
         individuals=tuple(individuals) or None,
         parts=parts,
     )
@@ -119,8 +116,7 @@ def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     table = _table(path, COLUMNS, allows_hidden=True)
     if not table.rows[:, 0].any():
         video = _own_photograph(path, video) or video
-    _refuse_contradiction(path, table, video)
-    return named(LabelFile("a table", _labels(table), _remarks(table, video)))
+    return named(LabelFile("a table", _labels(table), _remarks(path, table, video, is_strict=True)))
 
 
 def _own_photograph(path: Path, video: LabelledVideo) -> LabelledVideo | None:
@@ -130,13 +126,6 @@ def _own_photograph(path: Path, video: LabelledVideo) -> LabelledVideo | None:
         return None
     t = video.frame_of_image.get(stem)
     return None if t is None else LabelledVideo(video.frames.images[t])
-
-
-def _refuse_contradiction(path: Path, table: _Table, video: LabelledVideo) -> None:
-    """Raise ValueError if the rows name another video or image than the one they would be placed on."""
-    refuse_other_video(path, table.video, video)
-    if contradiction := other_image(table.cells, video):
-        raise ValueError(f"{path}, {contradiction}")
 
 
 def _labels(table: _Table) -> list[Label]:
@@ -151,13 +140,19 @@ def _labels(table: _Table) -> list[Label]:
     return labels
 
 
-def _remarks(table: _Table, video: LabelledVideo) -> str:
-    """Say what a table may mean otherwise than it is read, be it as labels, queries or keyframes."""
+def _remarks(path: Path, table: _Table, video: LabelledVideo, *, is_strict: bool) -> str:
+    """Say what a table may mean otherwise than it is read, be it as labels, queries or keyframes.
+
+    If ``is_strict``, raises ValueError if its rows name another video or image than they would be placed on.
+    """
+    on_video = other_video(path, table.video, video, is_strict=is_strict)
+    on_image = other_image(table.cells, video)
+    if on_image and is_strict:
+        raise ValueError(f"{path}, {on_image}")
     frames = table.rows[:, 0]
     numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
     numbering = other_order(map(int, frames.tolist()), video) or next(filter(None, numberings), "")
-    remarks = [table.remark, other_video(table.video, video), other_image(table.cells, video) or numbering]
-    return "; ".join(filter(None, remarks))
+    return "; ".join(filter(None, [table.remark, on_video, on_image or numbering]))
 
 
 def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:

@@ -7,10 +7,10 @@ from unicodedata import normalize
 
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.image_order import listed_otherwise
-from retracker.media.labels.nearby import video_named
-from retracker.media.labels.records import LabelledVideo, listed, stem_of
-from retracker.media.labels.video_columns import FILES, VIDEO
-from retracker.media.labels.video_names import are_of_one_series, is_in_other_folder
+from retracker.media.labels.nearby import videos_near
+from retracker.media.labels.records import LabelledVideo, folder_of, listed, stem_of
+from retracker.media.labels.resolving import Evidence, Wanted, resolve
+from retracker.media.labels.video_columns import FILES, VIDEO, video_called
 from retracker.media.series import natural_order
 from retracker.media.text_tables import NumberTable
 
@@ -29,32 +29,24 @@ def stated_video(path: str | Path, table: NumberTable) -> str:
     return next(iter(videos), "")
 
 
-def other_video(stated: str, video: LabelledVideo) -> str:
-    """Say that a table's rows do not name the video for which they are read; empty if they may."""
-    if not (stated and video.place):
+def other_video(path: Path, stated: str, video: LabelledVideo, *, is_strict: bool) -> str:
+    """Say that a table's rows do not name the video for which they are read; empty if they may.
+
+    If ``is_strict``, raises ValueError if the video that they name is there, too.
+    """
+    if not stated or video.path is None:
         return ""
-    if not _is_namesake(stated, video):
-        return f"rows that name the video {stated} are used for {video.stem}"
-    if is_in_other_folder(stated, video.place):
-        return f"rows that name the video {stated} are used for {video.place}"
-    return ""
-
-
-def refuse_other_video(path: Path, stated: str, video: LabelledVideo) -> None:
-    """Raise ValueError if the rows are of a neighbour of the video, or of another in its series."""
-    if video.place is None or not stated or _is_namesake(stated, video):
-        return
-    for stem in _stems(stated):
-        is_neighbour = not video.is_images and video_named(stem, video.place.parent)
-        if is_neighbour or are_of_one_series(stem, video.stem):
-            raise ValueError(
-                f"{path}: has rows of the video {stated}, not of {video.path}; give that video and name the "
-                "table after it, or correct the column"
-            )
-
-
-def _is_namesake(stated: str, video: LabelledVideo) -> bool:
-    return video.stem.casefold() in map(str.casefold, _stems(stated))
+    wanted = Wanted(video_called(stated), path)
+    match = resolve(wanted, [video, *videos_near(wanted, video.path.parent)] if video.frames else [video])
+    if is_strict and match.evidence and not wanted.is_namesake(video) and match.video is not video:
+        remedy = "give that video and name the table after it, or correct the column"
+        raise ValueError(f"{path}: has rows of the video {stated}, not of {video.path}; {remedy}")
+    is_named = wanted.is_namesake(video) and (not folder_of(stated) or wanted.num_shared_folders(video))
+    if is_named or (match.video is video and match.evidence >= Evidence.PATH):
+        return ""
+    return (
+        f"rows that name the video {stated} are used for {video.place if folder_of(stated) else video.stem}"
+    )
 
 
 def _stems(stated: str) -> tuple[str, str]:

@@ -31,7 +31,7 @@ def videos_of_rows(
     if column is None:
         return nameless, _on_added_columns(sheet, rows, individual)
     cells = [row.text(column) for row in rows]
-    videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
+    videos = {cell: video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
     are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).removesuffix(".0").isdecimal())
     if not (are_names or any(is_video(Path(cell)) for cell in videos)):
@@ -55,7 +55,7 @@ def _on_added_columns(sheet: Sheet, rows: Sequence[Row], individual: int | None)
     return f"without its column {listed(added)} ({remedy})" if added else ""
 
 
-def _video_called(cell: str) -> StoredVideo:
+def video_called(cell: str) -> StoredVideo:
     """A dot in a name such as dose0.5 begins no ending."""
     if is_video(Path(cell)) or is_picture(Path(cell)):
         return StoredVideo.at(cell)

@@ -7,8 +7,9 @@ the image that was labelled decides.
 import glob
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from math import isfinite
 from pathlib import Path, PureWindowsPath
@@ -16,7 +17,8 @@ from pathlib import Path, PureWindowsPath
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame
-from retracker.media.labels.nearby import find_video
+from retracker.media.labels.nearby import videos_near
+from retracker.media.labels.pairings import PAIR_THEM
 from retracker.media.labels.records import (
     NO_VIDEO,
     Label,
@@ -25,62 +27,88 @@ from retracker.media.labels.records import (
     StoredVideo,
     folder_of,
     listed,
+    other_length,
     stem_of,
 )
-from retracker.media.labels.video_names import (
-    are_of_one_series,
-    is_in_other_folder,
-    namesakes,
-    num_shared_folders,
-)
+from retracker.media.labels.resolving import Evidence, Fit, Match, Wanted, owners_of, resolve
 from retracker.media.resizing import Size, format_size
 
 NUM_COMPARED = 3  # frames; programs seek inexactly in some videos, so one of them may well differ
+
+
+def wanted_video(stored: StoredVideo, labels: Sequence[Label], path: Path) -> Wanted:
+    """Describe the video of some labels of a file, with all that it can be known by."""
+    return Wanted(stored, path, partial(_fit, stored, labels, path))
+
+
+def entries_of(
+    by_video: Mapping[StoredVideo, list[Label]], video: LabelledVideo, path: Path
+) -> tuple[list[Wanted], bool]:
+    """Find the videos of a file that have the best claim to this one, and tell whether they are one file."""
+
+    def may_be_it(wanted: Wanted) -> bool:
+        return wanted.is_namesake(video) if wanted.stated is None else wanted.stated.resolve() == video.place
+
+    entries = (wanted_video(stored, labels, path) for stored, labels in by_video.items())
+    rivals = list(filter(may_be_it, entries))
+    return owners_of(video, rivals) if rivals else ([], False)
 
 
 def labels_of_video(
     by_video: Mapping[StoredVideo, list[Label]], video: LabelledVideo, path: Path
 ) -> tuple[list[Label], str]:
     """The labels of a file that belong to this video, and a remark. Raises ValueError if none do."""
-    stored = namesakes(by_video, video) or list(by_video)
-    is_named = stored[0].name.casefold() == video.stem.casefold() != ""
-    if len({one.path or one for one in stored}) > 1:
-        names = listed(one.path if is_named else one.name or f"video {one.dataset}" for one in stored)
+    entries, is_certain = entries_of(by_video, video, path)
+    stored = [wanted.stored for wanted in entries] or list(by_video)
+    if not is_certain and len({one.path or one for one in stored}) > 1:
+        names = listed(one.path if entries else one.name or f"video {one.dataset}" for one in stored)
         missing = f"but none of {video.stem}" if video.stem else "expected those of one"
-        missing = f"and which of them is {video.path} is not known" if is_named else missing
+        missing = f"and which of them is {video.path} is not known; {PAIR_THEM}" if entries else missing
         raise ValueError(f"{path}: holds labels of {len(stored)} videos ({names}), {missing}")
     labels = [label for one in stored for label in by_video[one]]
-    name = stored[0].name
-    remark = f"made for the video {name}" if name and not is_named else ""
+    wanted = entries[0] if entries else wanted_video(stored[0], labels, path)
+    name = wanted.stored.name
+    remark = f"made for the video {name}" if name and not entries else ""
     if video.path is None or video.frames is None or not name:
         return labels, remark
-    if stored[0].is_ambiguous:
+    if wanted.stored.is_ambiguous:
         return _of_own_images(labels, video, path)
 
-    original = find_video(stored[0], path, video.path.parent)
-    if original is not None and original.resolve() == video.place:
-        original = None
-    is_alike = _is_labelled_video(video, labels, path, original)
-    if is_alike is False and is_named and original is None:
-        if _has_namesake(video):
+    match = resolve(wanted, [video, *videos_near(wanted, video.path.parent)])
+    if match.video is video and wanted.fit(video) is Fit.OTHER:
+        if match.evidence is Evidence.NAME and _has_namesake(video):
             return _of_own_images(labels, video, path)
         return labels, "made on images that may differ from these frames"
-    if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
-        has_moved = folder_of(stored[0].path) and not num_shared_folders(stored[0].path, video.path)
-        remark = remark or (f"made for {stored[0].path}" if has_moved and is_alike is None else "")
-        labels, displaced = _without_displaced(labels, video, path)
-        return labels, ", ".join(filter(None, [remark, displaced, _on_last_image(labels, video, path)]))
-    hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
-    hint = hint or (_if_only_namesake(stored[0], original, path) if original and is_named else "")
-    raise ValueError(
-        f"{path}: holds the labels of {original or stored[0].path or name}, not of {video.path}{hint}"
-    )
+    _check_video(wanted, match, video, labels, path)
+    is_elsewhere = folder_of(wanted.stored.path) and not wanted.num_shared_folders(video)
+    if match.evidence is Evidence.NAME and is_elsewhere and wanted.fit(video) is not Fit.SAME:
+        remark = f"made for {wanted.stored.path}"
+    labels, displaced = _without_displaced(labels, video, path)
+    return labels, ", ".join(filter(None, [remark, displaced, _on_last_image(labels, video, path)]))
 
 
-def _if_only_namesake(stored: StoredVideo, found: Path, path: Path) -> str:
-    if (path.parent / stored.path).resolve() == found.resolve():
-        return ""
-    return "; the former was found by its name, so put the labels beside their video if that is another"
+def _check_video(wanted: Wanted, match: Match, video: LabelledVideo, labels: list[Label], path: Path) -> None:
+    """Raise ValueError unless a video is the one that was resolved, or shows the same in labelled frames."""
+    rivals = [one for one in (match.video, *match.others) if one not in (NO_VIDEO, video)]
+    if match.video is video:
+        is_its_video = match.evidence is not Evidence.ONLY or stands_alone(video, wanted.stored.name)
+    else:
+        is_copy = rivals and _has_frames(video, labels, path, rivals[0], everywhere=True)
+        is_its_video = wanted.is_namesake(video) if is_copy is None else bool(is_copy)
+    if not is_its_video:
+        own = rivals[0].path if rivals else wanted.stored.title
+        raise ValueError(
+            f"{path}: holds the labels of {own}, not of {video.path}; if it is that, {PAIR_THEM}"
+        )
+
+
+def stands_alone(video: LabelledVideo, name: str) -> bool:
+    """Tell whether no neighbour is as good a candidate. Beside others, clip_converted is still clip."""
+    shorter, longer = sorted((name.casefold(), video.stem.casefold()), key=len)
+    is_extended = re.search(rf"(?<![^\W_]){re.escape(shorter)}(?![^\W_])", longer)
+    if video.path is None or video.is_images or is_extended:
+        return True
+    return all(other.stem == video.path.stem or is_result(other) for other in videos_in(video.path.parent))
 
 
 def other_entries(stored: Iterable[StoredVideo], own: StoredVideo, video: LabelledVideo) -> Iterator[str]:
@@ -144,22 +172,28 @@ def _image_sizes(labels: list[Label], path: Path) -> dict[str, Size]:
     return sizes
 
 
-def _is_labelled_video(
-    video: LabelledVideo, labels: list[Label], path: Path, original: Path | None
-) -> bool | None:
-    """Whether the video has the images that were labelled, or those of the original; None without any."""
-    stored = labels[0].video
-    # Uncompressed recordings of one length have as many bytes, so the original's frames are better proof.
-    if stored.num_bytes is not None and video.place is not None:
-        has_its_size = stored.num_bytes == video.place.stat().st_size
-        if original is None or (has_its_size and original.stat().st_size != stored.num_bytes):
-            return has_its_size
-    source, is_alike = LabelledVideo(original), None
+def _fit(stored: StoredVideo, labels: Sequence[Label], path: Path, video: LabelledVideo) -> Fit:
+    """Compare a video with the recorded size of its file, else with the labelled images, else its length."""
+    if stored.num_bytes is not None and video.place is not None and video.place.is_file():
+        return Fit.OTHER if stored.is_other_file(video.place) else Fit.SAME
+    if video.frames is None:
+        return Fit.UNKNOWN
     # Around a landmark, all recordings of one arena look the same.
-    is_elsewhere = video.place is not None and is_in_other_folder(stored.path, video.place)
-    is_suspect = is_elsewhere or not _may_be_copy(stored, None, video)
+    is_renamed = stored.name.casefold() != video.stem.casefold()
+    is_shown = _has_frames(video, labels, path, NO_VIDEO, everywhere=is_renamed)
+    if is_shown is not None:
+        return Fit.SAME if is_shown else Fit.OTHER
+    is_resized = stored.size is not None and not stored.crop and stored.size != video.frames.size()
+    return Fit.CHANGED if is_resized or other_length(stored, video) else Fit.UNKNOWN
+
+
+def _has_frames(
+    video: LabelledVideo, labels: Sequence[Label], path: Path, original: LabelledVideo, *, everywhere: bool
+) -> bool | None:
+    """Whether a video has the images that were labelled, or those of the original; None without any."""
+    is_alike = None
     for placed in islice(_by_image(labels), NUM_COMPARED):
-        is_shown = _shows(video, placed, path, source, everywhere=is_suspect)
+        is_shown = _shows(video, placed, path, original, everywhere=everywhere)
         if is_shown:
             return True
         is_alike = is_alike if is_shown is None else False
@@ -189,7 +223,7 @@ def _without_displaced(labels: list[Label], video: LabelledVideo, path: Path) ->
     return kept, f"without those of {names}, which differ from the images in their places in this folder"
 
 
-def _by_image(labels: list[Label]) -> list[list[Label]]:
+def _by_image(labels: Sequence[Label]) -> list[list[Label]]:
     by_image: dict[object, list[Label]] = {}
     for label in labels:
         by_image.setdefault(label.image or label.frame, []).append(label)
@@ -233,17 +267,3 @@ def _has_namesake(video: LabelledVideo) -> bool:
     """Whether a folder beside the video's own holds one of the same name."""
     place = video.place
     return place is not None and len(list(place.parent.parent.glob(f"*/{glob.escape(place.name)}"))) > 1
-
-
-def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:
-    """Without an image to compare: whether its path and its neighbours allow that it is the labelled one."""
-    shorter, longer = sorted((stored.name.casefold(), video.stem.casefold()), key=len)
-    if shorter == longer:
-        return video.place is None or not are_of_one_series(folder_of(stored.path), video.place.parent.name)
-    if original is not None or are_of_one_series(shorter, longer):
-        return False
-    if re.search(rf"(?<![^\W_]){re.escape(shorter)}(?![^\W_])", longer):  # as in clip and clip_converted
-        return True
-    if video.path is None or video.is_images:
-        return True
-    return all(other.stem == video.path.stem or is_result(other) for other in videos_in(video.path.parent))
