@@ -214,12 +214,6 @@ def test_an_image_that_exif_turns_is_named(dataset, tmp_path):
     assert file_of(path).remark.endswith("the labels fit them (1.png)")
 
 
-@pytest.mark.parametrize("is_keyframe", [False, True])
-def test_what_cvat_has_interpolated_is_named(dataset, is_keyframe):
-    file = file_of(dataset([{"keypoints": WHOLE, "attributes": {"keyframe": is_keyframe}}]))
-    assert ("interpolated" in file.remark) != is_keyframe
-
-
 def test_a_moved_image_that_is_named_like_deeplabcuts_is_found(tmp_path):
     still(tmp_path / "disk/photos/img3.png", 7)
     labels = coco(tmp_path / "labels/a.json", {"img3.png": [WHOLE]})

@@ -4,7 +4,7 @@ import json
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from math import isfinite, nan
 from pathlib import Path, PureWindowsPath
 from typing import Any, NamedTuple
@@ -36,6 +36,11 @@ UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
 INTERPOLATED = "with annotations that CVAT has interpolated taken as labels; check them, or remove them"
+ONLY_SKELETONS = "CVAT exports only skeletons as keypoints, not shapes of its tool for points"
+VIDEO_FRAME = re.compile(
+    r"frame_(\d{6,9})(\.(?:png|jpe?g))?", re.IGNORECASE
+)  # as CVAT names those of a video
+FRAME_ENDINGS = (".PNG", ".png", ".jpg")  # of its exported frames, which its annotations may omit
 
 
 class Category(NamedTuple):
@@ -52,6 +57,7 @@ class Instance(NamedTuple):
     category: Category
     keypoints: tuple[tuple[float, float, float], ...]  # x, y and visibility
     score: float | None  # of a prediction
+    track: str = ""  # CVAT's id of a shape that goes on through a video
 
 
 class Still(NamedTuple):
@@ -60,31 +66,45 @@ class Still(NamedTuple):
     path: str  # on this machine, or where it is missing
     size: tuple[int, int] | None
     instances: tuple[Instance, ...]
+    name: str  # as its file states it
 
 
 Remarks = defaultdict[str, list[str]]  # what is to be said, and of which things
 
 
 def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
-    """Each annotation is an animal without a name. The images are stills, also if they are of a video."""
+    """Each annotation is an animal. The images are stills, unless CVAT has named them as a video's frames."""
     documents = {file: about for file in json_files(path) if (about := _document(file)) is not None}
     if not documents:
         return None
     remarks: Remarks = defaultdict(list)
     with_keypoints = {file: about for file, about in documents.items() if _has_keypoints(about)}
     if not with_keypoints:
-        raise ValueError(f"{path}: has no annotation with keypoints; export it as COCO Keypoints")
+        raise ValueError(f"{path}: has no annotation with keypoints; {_remedy(documents.values())}")
 
-    stills = _each_image_once(with_keypoints, remarks)
+    by_file = {file: _checked_stills(file, about, remarks) for file, about in with_keypoints.items()}
+    frames = _frame_numbers(by_file, remarks)
+    stills = _each_image_once(by_file)
+    # CVAT lists the images that nobody has looked at, too, so they need not be empty.
+    unlabelled = {still.path for own in by_file.values() for still in own} - {one.path for one in stills}
+    if unlabelled and not frames:
+        names = [PureWindowsPath(image).name for image in sorted(unlabelled)]
+        remarks["without the images that have no keypoints"] = names
     if turned := orientations_of({still.path: Path(still.path) for still in stills}):
         remarks[TURNED] = [Path(image).name for image in turned]
+
     individuals = _individuals(stills, remarks)
+    animals = _animal_names(stills, individuals) if frames else {}
     visibilities = {point[2] for still in stills for one in still.instances for point in one.keypoints}
     visible = VISIBLE if VISIBLE in visibilities else OCCLUDED
-    labels = [label for still in stills for label in _labels(still, individuals, visible)]
+    labels = [
+        label
+        for still in stills
+        for label in _labels(still, frames.get(still.path), individuals, animals, visible)
+    ]
     edges = dict.fromkeys(edge for category in individuals for edge in category.edges)
-    names = [file.relative_to(path).as_posix() for file in with_keypoints if file != path]
-    said = [f"read from {listed(names)}"] if names else []
+    files = [file.relative_to(path).as_posix() for file in with_keypoints]
+    said = [f"read from {listed(files)}"] if len(documents) > 1 else []
     said += [f"{remark} ({counted(things)})" for remark, things in remarks.items()]
     if visible == OCCLUDED and any(label.provenance is Provenance.PLACED for label in labels):
         said.append("with the visibility 1 taken for visible, since no keypoint has 2")
@@ -122,26 +142,67 @@ def _has_keypoints(about: dict[str, Any]) -> bool:
     return any(isinstance(one, dict) and one.get("keypoints") for one in about[ANNOTATIONS])
 
 
-def _each_image_once(documents: dict[Path, dict[str, Any]], remarks: Remarks) -> list[Still]:
+def _remedy(documents: Iterable[dict[str, Any]]) -> str:
+    """Say how to get keypoints. Only an export of keypoints has that key in its categories."""
+    lists = (about["categories"] for about in documents if isinstance(about.get("categories"), list))
+    if any(isinstance(entry, dict) and "keypoints" in entry for entries in lists for entry in entries):
+        return f"{ONLY_SKELETONS}, so label each animal with a skeleton"
+    return f"export it as COCO Keypoints ({ONLY_SKELETONS})"
+
+
+def _checked_stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
+    """All images of one file. Raises ValueError if it is damaged."""
+    try:
+        return _stills(file, about, remarks)
+    except (*DAMAGED, OverflowError) as error:
+        cause = f"it lacks {error}" if isinstance(error, KeyError) else error
+        raise ValueError(f"{file}: is a damaged file of COCO ({cause})") from error
+
+
+def _frame_numbers(by_file: dict[Path, list[Still]], remarks: Remarks) -> dict[str, int]:
+    """The number of each image, if all are the frames of one video; else none.
+
+    Raises ValueError for the frames of several videos without their images, as no file names its video.
+    """
+    stills = [still for own in by_file.values() for still in own]
+    names = [PureWindowsPath(still.name) for still in stills]
+    matches = [match for name in names if (match := VIDEO_FRAME.fullmatch(name.name))]
+    if not stills or len(matches) < len(stills):
+        return {}
+    numbers = [int(match[1]) for match in matches]
+    origins = {(name.parent, still.size) for name, still in zip(names, stills, strict=True)}
+    if len(origins) > 1:
+        return {}
+    if len(set(numbers)) < len(numbers):
+        if len(by_file) > 1 and not any(os.path.exists(still.path) for still in stills):
+            files = listed(f"{file.parent.name}/{file.name}" for file in by_file)
+            remedy = "give one of them with its video, or export them with their images"
+            raise ValueError(f"{files}: list the same frames, and none says of which video; {remedy}")
+        return {}
+
+    # Other programs give such names, too, and FFmpeg counts from 1.
+    endings = {match[2] for match in matches}
+    if 0 not in numbers and not endings <= {None, ".PNG"}:
+        if endings != {".png"}:
+            return {}
+        remarks["with the numbers in the images' names taken for frames that count from 0"] = [names[0].name]
+    return {still.path: number for still, number in zip(stills, numbers, strict=True)}
+
+
+def _each_image_once(by_file: dict[Path, list[Still]]) -> list[Still]:
     """The annotated images of all files. Raises ValueError if one is annotated twice, in different ways."""
     stills: dict[str, tuple[Still, Path]] = {}
-    unlabelled = []
-    for file, about in documents.items():
-        try:
-            read = _stills(file, about, remarks)
-        except (*DAMAGED, OverflowError) as error:
-            cause = f"it lacks {error}" if isinstance(error, KeyError) else error
-            raise ValueError(f"{file}: is a damaged file of COCO ({cause})") from error
-        unlabelled += [still.path for still in read if not still.instances]
-        for still in filter(lambda still: still.instances, read):
+    for file, own in by_file.items():
+        for still in filter(lambda still: still.instances, own):
             first, first_file = stills.setdefault(still.path, (still, file))
-            if set(first.instances) != set(still.instances):
+            if _shapes(first) != _shapes(still):
                 remedy = "remove one of its entries" if first_file == file else "give only one of these files"
                 raise ValueError(f"{file}: labels {still.path} otherwise than {first_file} does; {remedy}")
-    # CVAT lists the images that nobody has looked at, too, so they need not be empty.
-    if names := [PureWindowsPath(path).name for path in unlabelled if path not in stills]:
-        remarks["without the images that have no keypoints"] = names
     return [still for still, _ in stills.values()]
+
+
+def _shapes(still: Still) -> set[Instance]:
+    return {instance._replace(track="") for instance in still.instances}  # each export numbers its tracks
 
 
 def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
@@ -149,7 +210,9 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
     images = _by_id(about["images"], "images")
     entries = _by_id(about.get("categories") or [], "categories")
     categories = {key: _category(entry, remarks) for key, entry in entries.items()}
-    instances: dict[str, dict[Instance, None]] = {key: {} for key in images}
+    if bare := _labels_without_skeleton(entries, categories):
+        remarks[f"without the categories that have no keypoints; {ONLY_SKELETONS}"] += bare
+    instances: dict[str, dict[Instance, str]] = {key: {} for key in images}  # each with its track
     for n, annotation in enumerate(about[ANNOTATIONS]):
         key, called = _id(annotation["image_id"]), f"annotation {annotation.get('id', n)}"
         if key not in images:
@@ -157,23 +220,36 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
         elif float(annotation.get("iscrowd") or 0):
             remarks["without the crowds"].append(called)
         elif instance := _instance(annotation, categories, called):
-            instances[key][instance] = None
-            if _is_interpolated(annotation):
+            track, is_interpolated = _track_of(annotation)
+            instances[key][instance] = track
+            if is_interpolated:
                 remarks[INTERPOLATED].append(called)
         else:
             remarks["without the annotations that have no keypoints"].append(called)
 
     paths = _image_paths([image["file_name"] for image in images.values()], file)
-    return [
-        Still(path, _size(image), tuple(instances[key]))
-        for (key, image), path in zip(images.items(), paths, strict=True)
-    ]
+    stills = []
+    for (key, image), path in zip(images.items(), paths, strict=True):
+        own = tuple(instance._replace(track=track) for instance, track in instances[key].items())
+        stills.append(Still(path, _size(image), own, image["file_name"]))
+    return stills
 
 
-def _is_interpolated(annotation: dict[str, Any]) -> bool:
-    """Read CVAT's mark. It is only reported, as a person may have checked such a frame."""
+def _labels_without_skeleton(
+    entries: dict[str, dict[str, Any]], categories: dict[str, Category]
+) -> list[str]:
+    """Name the labels whose shapes CVAT has not exported. It gives them an empty list of keypoints."""
+    parts = {part for category in categories.values() for part in category.parts}
+    names = (categories[key].name for key, entry in entries.items() if entry.get("keypoints") == [])
+    return [name for name in names if name not in parts]
+
+
+def _track_of(annotation: dict[str, Any]) -> tuple[str, bool]:
+    """CVAT's id of a shape's track, and whether it is interpolated. A plain shape is no keyframe either."""
     attributes = annotation.get("attributes")
-    return isinstance(attributes, dict) and attributes.get("keyframe") is False
+    if not isinstance(attributes, dict) or attributes.get("track_id") is None:
+        return "", False
+    return _id(attributes["track_id"]), attributes.get("keyframe") is False
 
 
 def _id(value: Any) -> str:
@@ -268,6 +344,8 @@ def _image_paths(names: Sequence[str], file: Path) -> list[str]:
         forms = [written.as_posix()]
         if written.anchor and uses[written.name] == 1:  # a path of the machine where it was labelled
             forms.append(written.name)
+        if not written.suffix and VIDEO_FRAME.fullmatch(written.name):
+            forms += [forms[0] + ending for ending in FRAME_ENDINGS]
         found = (existing_spelling(folder / form) for form in forms for folder in folders)
         return str(next(filter(None, found), name if written.anchor else expected / forms[0]))
 
@@ -305,15 +383,45 @@ def _individuals(stills: list[Still], remarks: Remarks) -> dict[Category, str]:
     return individuals
 
 
-def _labels(still: Still, individuals: dict[Category, str], visible: int) -> Iterator[Label]:
+def _animal_names(stills: list[Still], individuals: dict[Category, str]) -> dict[tuple[str, str], str]:
+    """Name a video's animals by their categories and tracks, if each such pair is one of several animals.
+
+    There are more pairs than animals if a track ends and another goes on.
+    """
+    by_frame = [
+        [(one.category.name, one.track) for one in still.instances if individuals.get(one.category) == ""]
+        for still in stills
+    ]
+    pairs = list(dict.fromkeys(pair for own in by_frame for pair in own))
+    has_doubles = any(len(set(own)) < len(own) for own in by_frame)
+    if has_doubles or not 1 < len(pairs) == max(map(len, by_frame)):
+        return {}
+    names = {}
+    for category, track in pairs:
+        tracks = sorted((own for name, own in pairs if name == category), key=lambda own: (len(own), own))
+        names[category, track] = category if len(tracks) == 1 else f"{category}{tracks.index(track) + 1}"
+    return names if len(set(names.values()) - {NO_ANIMAL}) == len(names) else {}
+
+
+def _labels(
+    still: Still,
+    frame: int | None,
+    individuals: dict[Category, str],
+    animals: dict[tuple[str, str], str],
+    visible: int,
+) -> Iterator[Label]:
     """Yield a label for every keypoint of each annotation, so that a repeated part starts the next animal."""
     folder = PureWindowsPath(still.path).parent.as_posix()
-    video = StoredVideo(folder_of(still.path), folder, still.size, is_stills=True)
-    for category, keypoints, score in still.instances:
+    stills = StoredVideo(folder_of(still.path), folder, still.size, is_stills=True)
+    # CVAT does not name the video, and a job lists only some of its frames, so its length is not known.
+    video = stills if frame is None else StoredVideo(size=still.size)
+    number = nan if frame is None else frame
+    for category, keypoints, score, track in still.instances:
         if category not in individuals:
             continue
+        individual = individuals[category] or animals.get((category.name, track), "")
         for part, (x, y, visibility) in zip(category.parts, keypoints, strict=True):
-            label = Label(part, nan, nan, nan, individuals[category], video=video, image=still.path)
+            label = Label(part, number, nan, nan, individual, video=video, image=still.path)
             if visibility != UNLABELLED:
                 label = label._replace(x=x + PIXEL_CENTRE, y=y + PIXEL_CENTRE)
             if score is not None:
