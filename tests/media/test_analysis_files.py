@@ -1,22 +1,9 @@
-"""What the analyses of DeepLabCut and SLEAP do not record is reported where it shows."""
-
-import pickle
+"""What the analyses of SLEAP do not record is reported where it shows."""
 
 import numpy as np
 import pytest
 
 from retracker import read_labels
-
-
-@pytest.mark.parametrize("protocol", [2, 5])
-@pytest.mark.parametrize("ending", ["", "_el_filtered"])
-@pytest.mark.parametrize("crop", [[20, 600, 300, 400], (20, 600, 300, 400), [0, 600, 0, 400], None])
-def test_a_cropped_analysis_is_reported(tmp_path, protocol, ending, crop):
-    table = tmp_path / f"a{ending}.csv"
-    table.write_text("scorer,s,s,s\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n0,5,5,0.9\n")
-    metadata = {"data": {"fps": np.float32(30), "cropping_parameters": crop, "nframes": 1}}
-    (tmp_path / "a_meta.pickle").write_bytes(pickle.dumps(metadata, protocol))
-    assert ("add 20 to each x and 300 to each y" in read_labels(table).description) == bool(crop and crop[0])
 
 
 @pytest.mark.parametrize(("name", "is_said"), [("labels.csv", True), ("labels.000_a.analysis.csv", False)])

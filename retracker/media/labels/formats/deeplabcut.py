@@ -23,7 +23,6 @@ from jaxtyping import Float
 
 from retracker.media.files import replacing, write_text
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.analysed_crops import remark_on_crop
 from retracker.media.labels.containers import DAMAGED, hdf5_names
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -352,7 +351,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     if first is None or not _image_in(first):
         of_frames = (label for row in sheet.rows() for label in _row(row, columns, is_of_one_folder=False))
         doubt = UNSCORED if "likelihood" in sheet.names else ""
-        return LabelFile(PROGRAM, of_frames, remark_on_crop(Path(sheet.path)), individuals, on_placed=doubt)
+        return LabelFile(PROGRAM, of_frames, individuals=individuals, on_placed=doubt)
 
     is_of_one_folder = len({PureWindowsPath(_image_in(row)).parent for row in sheet.rows()}) == 1
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
