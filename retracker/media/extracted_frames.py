@@ -8,6 +8,7 @@ import yaml
 
 from retracker.media.files import write_text
 from retracker.media.image import write_image
+from retracker.media.labels.deeplabcut_config import _Quoting
 from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, Label, Provenance, StoredVideo
@@ -51,4 +52,4 @@ def write_portable_configuration(
     file = project / deeplabcut.CONFIG
     config = yaml.safe_load(file.read_text(encoding="utf-8"))
     config |= {"scorer": SCORER, "project_path": "."}
-    write_text(file, yaml.dump(config, Dumper=deeplabcut._Quoting, allow_unicode=True, sort_keys=False))
+    write_text(file, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))

@@ -9,27 +9,24 @@ import io
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from datetime import date
-from itertools import pairwise, product
+from itertools import product
 from math import dist, isnan, nan
 from pathlib import Path, PureWindowsPath
-from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import numpy as np
-import yaml
 from jaxtyping import Float
 
-from retracker.media.files import replacing, write_text
+from retracker.media.files import replacing
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
+from retracker.media.labels.deeplabcut_config import CONFIG, SCORER, Configuration, read_configuration
+from retracker.media.labels.deeplabcut_config import write_configuration as write_configuration
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     UNSCORED,
-    Edges,
     Export,
     Label,
     LabelFile,
@@ -46,12 +43,11 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.stored_pixels import orientations_of, remark_on_turning, upright
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, read_hdf, write_hdf
-from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, open_text, unescape_formula
+from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, unescape_formula
 
 PROGRAM = "DeepLabCut"
-CONFIG, LABELED_DATA, TABLE = "config.yaml", "labeled-data", "CollectedData"
+LABELED_DATA, TABLE = "labeled-data", "CollectedData"
 DRAWN = re.compile(r".+(DLC|DeepCut|_superanimal)_.+_(labeled|full).*")  # a video with predictions drawn in
-SCORER = "retracker"  # the annotator, in the files that we write
 TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
@@ -59,19 +55,6 @@ RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions 
 UNLABELLED, SEEN = 0, 2  # in Lightning Pose's column visible; 1 is occluded
 ROUNDED_PX = 1.0  # by which a spreadsheet may move a label when it saves fewer digits
 MAX_ROWS = 10**8  # of predictions: more than a month of video
-MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
-
-
-class Configuration(NamedTuple):
-    """What ``config.yaml`` says of the labels. They can do without all of it."""
-
-    scorer: str = ""
-    videos: tuple[StoredVideo, ...] = ()
-    parts: tuple[str, ...] = ()
-    landmarks: tuple[str, ...] = ()  # its uniquebodyparts
-    individuals: tuple[str, ...] = ()
-    edges: Edges = ()
-    remark: str = ""
 
 
 def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
@@ -266,53 +249,6 @@ def _folder_names(video: StoredVideo) -> tuple[str, str]:
     """Those that its labels may have. ``propose`` also takes a folder of images, or a pattern in one."""
     name = normalize("NFC", PureWindowsPath(video.path).name)
     return video.name, folder_of(video.path) if "*" in name or "%" in name else name
-
-
-def read_configuration(file: Path) -> Configuration:
-    """That of a project; of a damaged file, only a remark."""
-    if not file.is_file():
-        return Configuration()
-    if file.stat().st_size > MAX_CONFIG_BYTES:
-        return Configuration(remark=f"without {file.name}, which has more than {MAX_CONFIG_BYTES >> 20} MB")
-    try:
-        with open_text(file, code_page="cp1252") as text:
-            config = yaml.load(text, yaml.BaseLoader)  # all values stay text
-        videos = tuple(_stored_video(*entry) for entry in (config.get("video_sets") or {}).items())
-        is_multi = config.get("multianimalproject", "").lower() == "true"
-        return Configuration(
-            scorer=normalize("NFC", config.get("scorer", "")).strip(),
-            videos=videos,
-            parts=_names(config.get("multianimalbodyparts" if is_multi else "bodyparts")),
-            landmarks=_names(config.get("uniquebodyparts")) if is_multi else (),
-            individuals=_names(config.get("individuals")) if is_multi else (),
-            edges=_edges(config.get("skeleton")),
-        )
-    except (yaml.YAMLError, ValueError, AttributeError, TypeError, RecursionError):
-        return Configuration(remark=f"without {file.name}, which is damaged")
-
-
-def _names(entries: Any) -> tuple[str, ...]:
-    # Of a list that stands for a text, aliases may make billions of entries: it is never spelt out.
-    return tuple(normalize("NFC", name).strip() for name in entries) if isinstance(entries, list) else ()
-
-
-def _edges(skeleton: Any) -> Edges:
-    """An entry of more than two parts is a chain. One that is no list of parts does not cost the labels."""
-    edges: list[tuple[str, str]] = []
-    for chain in {id(entry): entry for entry in skeleton or ()}.values():  # an alias counts once
-        with suppress(TypeError):
-            edges += pairwise(_names(chain))
-    return tuple(dict.fromkeys(edges))
-
-
-def _stored_video(path: str, settings: Any) -> StoredVideo:
-    """An entry of ``video_sets``. Its crop applies only if frames were extracted with cropping."""
-    video = StoredVideo.at(path)
-    try:
-        left, right, top, bottom = map(int, settings["crop"].split(","))
-    except (ValueError, LookupError, TypeError, AttributeError):
-        return video
-    return video._replace(crop=(left, top, right, bottom))
 
 
 # Tables.
@@ -511,43 +447,6 @@ def write(path: Path, labels: Iterable[Label]) -> None:
         return
     with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
         csv.writer(file).writerows(_lines(columns, rows, 3 if has_images else 1))
-
-
-def write_configuration(
-    project: Path,
-    videos: Sequence[StoredVideo],
-    individuals: Sequence[str],
-    parts: Sequence[str],
-    landmarks: Sequence[str] = (),
-    edges: Edges = (),
-) -> None:
-    """``config.yaml``, with the keys that DeepLabCut needs to extract and to label further frames."""
-    crops = {video.path: {"crop": "0, {1}, 0, {0}".format(*video.size or (0, 0))} for video in videos}
-    is_multi, today = any(individuals), date.today()
-    config: dict[str, object] = {
-        "Task": project.name,
-        "scorer": SCORER,
-        "date": f"{today:%b}{today.day}",
-        "iteration": 0,
-    }
-    config |= {"project_path": str(project.absolute()), "video_sets": crops, "multianimalproject": is_multi}
-    config["bodyparts"] = "MULTI!" if is_multi else [*parts, *landmarks]
-    if is_multi:
-        config |= {
-            "individuals": list(individuals),
-            "multianimalbodyparts": list(parts),
-            "uniquebodyparts": list(landmarks),
-        }
-    config |= {"start": 0, "stop": 1, "numframes2pick": 20, "cropping": False}
-    config |= {"skeleton": list(map(list, edges)), "dotsize": 6, "pcutoff": 0.6, "colormap": "rainbow"}
-    write_text(project / CONFIG, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))
-
-
-class _Quoting(yaml.SafeDumper):
-    """DeepLabCut reads YAML 1.2, in which 08 and 1e3 are numbers. PyYAML, of YAML 1.1, leaves them bare."""
-
-
-_Quoting.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"[-+.\d]"), list("-+.0123456789"))
 
 
 def _cells(grid: LabelGrid, *, has_images: bool) -> tuple[list[tuple[str, str]], Float[np.ndarray, "R C 3"]]:
