@@ -4,11 +4,8 @@ from collections.abc import Sequence
 from math import nan
 from pathlib import Path
 
-import yaml
-
-from retracker.media.files import write_text
 from retracker.media.image import write_image
-from retracker.media.labels.deeplabcut_config import _Quoting
+from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, Label, Provenance, StoredVideo
@@ -47,9 +44,4 @@ def write_portable_configuration(
     individuals = list(dict.fromkeys(individual for individual, _ in of_animals))
     parts = list(dict.fromkeys(part for _, part in of_animals))
     landmarks = [part for individual, part in points if individual == NO_ANIMAL]
-    deeplabcut.write_configuration(project, videos, individuals, parts, landmarks, edges)
-
-    file = project / deeplabcut.CONFIG
-    config = yaml.safe_load(file.read_text(encoding="utf-8"))
-    config |= {"scorer": SCORER, "project_path": "."}
-    write_text(file, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))
+    write_configuration(project, videos, individuals, parts, landmarks, edges, scorer=SCORER)

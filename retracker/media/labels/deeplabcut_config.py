@@ -12,12 +12,35 @@ from unicodedata import normalize
 import yaml
 
 from retracker.media.files import write_text
+from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, StoredVideo
 from retracker.media.text_tables import open_text
 
 CONFIG = "config.yaml"
 SCORER = "retracker"  # the annotator, in the files that we write
 MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
+# Those of a new project. DeepLabCut up to 3.0.0 has no defaults, and takes TensorFlow if no engine is named.
+SETTINGS = {
+    "engine": "pytorch",
+    "iteration": 0,
+    "TrainingFraction": [0.95],
+    "default_net_type": "resnet_50",
+    "snapshotindex": -1,
+    "detector_snapshotindex": -1,
+    "batch_size": 8,
+    "detector_batch_size": 1,
+    "start": 0,
+    "stop": 1,
+    "numframes2pick": 20,
+    "cropping": False,
+    "move2corner": True,
+    "corner2move2": [50, 50],
+    "pcutoff": 0.6,
+    "dotsize": 6,
+    "alphavalue": 0.7,
+    "colormap": "rainbow",
+    "skeleton_color": "black",
+}
 
 
 class Configuration(NamedTuple):
@@ -86,27 +109,33 @@ def write_configuration(
     parts: Sequence[str],
     landmarks: Sequence[str] = (),
     edges: Edges = (),
+    *,
+    scorer: str = SCORER,
 ) -> None:
-    """``config.yaml``, with the keys that DeepLabCut needs to extract and to label further frames."""
-    crops = {video.path: {"crop": "0, {1}, 0, {0}".format(*video.size or (0, 0))} for video in videos}
-    is_multi, today = any(individuals), date.today()
+    """Write ``config.yaml``, with all that DeepLabCut reads to label frames, to train and to analyse."""
+    today = date.today()
+    is_multi = any(individual not in ("", NO_ANIMAL) for individual in individuals)
     config: dict[str, object] = {
-        "Task": project.name,
-        "scorer": SCORER,
+        "Task": project.absolute().name,
+        "scorer": scorer,
         "date": f"{today:%b}{today.day}",
-        "iteration": 0,
+        "multianimalproject": is_multi,
+        "project_path": ".",  # DeepLabCut fills it in when it opens the file
+        "video_sets": {one.path: {"crop": "0, {1}, 0, {0}".format(*one.size or (0, 0))} for one in videos},
+        "bodyparts": "MULTI!" if is_multi else [*parts, *landmarks],
     }
-    config |= {"project_path": str(project.absolute()), "video_sets": crops, "multianimalproject": is_multi}
-    config["bodyparts"] = "MULTI!" if is_multi else [*parts, *landmarks]
     if is_multi:
         config |= {
             "individuals": list(individuals),
             "multianimalbodyparts": list(parts),
             "uniquebodyparts": list(landmarks),
+            "identity": False,
+            "default_track_method": "ellipse",
         }
-    config |= {"start": 0, "stop": 1, "numframes2pick": 20, "cropping": False}
-    config |= {"skeleton": list(map(list, edges)), "dotsize": 6, "pcutoff": 0.6, "colormap": "rainbow"}
-    write_text(project / CONFIG, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))
+    config["skeleton"] = list(map(list, edges))
+    config["default_augmenter"] = "albumentations" if is_multi else "default"
+    text = yaml.dump(config | SETTINGS, Dumper=_Quoting, allow_unicode=True, sort_keys=False)
+    write_text(project / CONFIG, text)
 
 
 class _Quoting(yaml.SafeDumper):
