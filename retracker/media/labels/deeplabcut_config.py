@@ -1,7 +1,7 @@
 """The configuration of a project of DeepLabCut or Lightning Pose: what it says of the labels, and ours."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from datetime import date
 from itertools import pairwise
@@ -13,12 +13,19 @@ import yaml
 
 from retracker.media.files import write_text
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.records import Edges, StoredVideo
+from retracker.media.labels.records import Edges, StoredVideo, stem_of
 from retracker.media.text_tables import open_text
 
 CONFIG = "config.yaml"
 SCORER = "retracker"  # the annotator, in the files that we write
 MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
+UNREADABLE = (yaml.YAMLError, ValueError, AttributeError, TypeError, RecursionError)
+LIGHTNING_PROJECT = "project.yaml"  # of Lightning Pose's app
+CROPPED = "_cropped"  # ends the names under which DeepLabCut 2.2 lists its random crops of labelled frames
+# What a new project has, until its user edits it.
+TEMPLATE_PARTS = ("bodypart1", "bodypart2", "bodypart3", "objectA")
+TEMPLATE_INDIVIDUALS = ("individual1", "individual2", "individual3")
+TEMPLATE_VIDEO = "WILL BE AUTOMATICALLY UPDATED BY DEMO CODE"  # in DeepLabCut's examples
 # Those of a new project. DeepLabCut up to 3.0.0 has no defaults, and takes TensorFlow if no engine is named.
 SETTINGS = {
     "engine": "pytorch",
@@ -48,7 +55,7 @@ class Configuration(NamedTuple):
 
     scorer: str = ""
     videos: tuple[StoredVideo, ...] = ()
-    parts: tuple[str, ...] = ()
+    parts: tuple[str, ...] = ()  # none if they are still those of the template
     landmarks: tuple[str, ...] = ()  # its uniquebodyparts
     individuals: tuple[str, ...] = ()
     edges: Edges = ()
@@ -62,20 +69,49 @@ def read_configuration(file: Path) -> Configuration:
     if file.stat().st_size > MAX_CONFIG_BYTES:
         return Configuration(remark=f"without {file.name}, which has more than {MAX_CONFIG_BYTES >> 20} MB")
     try:
-        with open_text(file, code_page="cp1252") as text:
-            config = yaml.load(text, yaml.BaseLoader)  # all values stay text
-        videos = tuple(_stored_video(*entry) for entry in (config.get("video_sets") or {}).items())
+        config = _load(file)
         is_multi = config.get("multianimalproject", "").lower() == "true"
+        parts = _names(config.get("multianimalbodyparts" if is_multi else "bodyparts"))
+        landmarks = _names(config.get("uniquebodyparts")) if is_multi else ()
         return Configuration(
             scorer=normalize("NFC", config.get("scorer", "")).strip(),
-            videos=videos,
-            parts=_names(config.get("multianimalbodyparts" if is_multi else "bodyparts")),
-            landmarks=_names(config.get("uniquebodyparts")) if is_multi else (),
+            videos=_videos(config),
+            parts=() if parts in (TEMPLATE_PARTS, TEMPLATE_PARTS[:-1]) else parts,
+            landmarks=landmarks,
             individuals=_names(config.get("individuals")) if is_multi else (),
-            edges=_edges(config.get("skeleton")),
+            edges=without_template_edges(_edges(config.get("skeleton")), {*parts, *landmarks}),
         )
-    except (yaml.YAMLError, ValueError, AttributeError, TypeError, RecursionError):
+    except UNREADABLE:
         return Configuration(remark=f"without {file.name}, which is damaged")
+
+
+def without_template_edges(edges: Edges, parts: Collection[str]) -> Edges:
+    """Drop the lines to those of the template's parts that are not among these."""
+    unused = set(TEMPLATE_PARTS).difference(parts)
+    return tuple(edge for edge in edges if unused.isdisjoint(edge))
+
+
+def view_names(project: Path) -> tuple[str, ...]:
+    """The cameras that a project of Lightning Pose declares, for its app or for its training."""
+    for file in (project / LIGHTNING_PROJECT, project / CONFIG):
+        with suppress(OSError, *UNREADABLE):
+            config = _load(file) if file.stat().st_size <= MAX_CONFIG_BYTES else {}
+            if views := _names(config.get("data", config).get("view_names")):
+                return views
+    return ()
+
+
+def _load(file: Path) -> Any:
+    with open_text(file, code_page="cp1252") as text:
+        return yaml.load(text, yaml.BaseLoader)  # all values stay text
+
+
+def _videos(config: dict[str, Any]) -> tuple[StoredVideo, ...]:
+    """Where DeepLabCut 2.2 has cropped the labelled frames, it lists the true videos under another key."""
+    originals, further = (config.get(key) or {} for key in ("video_sets_original", "video_sets"))
+    no_videos = {TEMPLATE_VIDEO, *(stem_of(path) + CROPPED for path in originals)}
+    entries = originals | {path: one for path, one in further.items() if stem_of(path) not in no_videos}
+    return tuple(_stored_video(*entry) for entry in entries.items())
 
 
 def _names(entries: Any) -> tuple[str, ...]:

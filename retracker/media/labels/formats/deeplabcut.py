@@ -1,7 +1,7 @@
 """DeepLabCut and Lightning Pose: tables of labels or of predictions, and the projects that hold them.
 
 A project of DeepLabCut has ``config.yaml``, and a table in ``labeled-data/<video>`` for each video. One of
-Lightning Pose has a single table, ``CollectedData.csv``, beside ``labeled-data``.
+Lightning Pose has ``CollectedData.csv`` beside ``labeled-data``, or one such table for each camera.
 """
 
 import csv
@@ -20,7 +20,18 @@ from jaxtyping import Float
 from retracker.media.files import replacing
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
-from retracker.media.labels.deeplabcut_config import CONFIG, SCORER, Configuration, read_configuration
+from retracker.media.labels.deeplabcut_config import (
+    CONFIG,
+    CROPPED,
+    LIGHTNING_PROJECT,
+    SCORER,
+    TEMPLATE_INDIVIDUALS,
+    TEMPLATE_PARTS,
+    Configuration,
+    read_configuration,
+    view_names,
+    without_template_edges,
+)
 from retracker.media.labels.deeplabcut_config import write_configuration as write_configuration
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -52,6 +63,9 @@ TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and 
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
 RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
+RANDOM_CROP = re.compile(r".+c\d+")  # DeepLabCut 2.2 names those of img042 img042c0, img042c1 and so on
+LIGHTNING_FRAME = re.compile(r"frame(\d+)")  # besides img042, as Lightning Pose's manual names a frame
+DATED = re.compile(r"^_[\d-]+(?=_)")  # how its users name the backups of their tables
 UNLABELLED, SEEN = 0, 2  # in Lightning Pose's column visible; 1 is occluded
 ROUNDED_PX = 1.0  # by which a spreadsheet may move a label when it saves fewer digits
 MAX_ROWS = 10**8  # of predictions: more than a month of video
@@ -88,13 +102,33 @@ def project_tables(path: Path) -> list[Path]:
     if path.is_file() and not _is_configuration(path):
         return [path] if path.match(f"{TABLE}*.csv") and configuration_of(path).is_file() else []
     root = path.parent if _is_configuration(path) else path
-    if (root / f"{TABLE}.csv").is_file() and not read_configuration(root / CONFIG).scorer:  # Lightning Pose
-        return [root / f"{TABLE}.csv"]
+    if tables := _lightning_tables(root):
+        return tables
     folder = root if _absolute(root).name == LABELED_DATA else root / LABELED_DATA
     files = list(folder.glob(f"*/{TABLE}*")) or list(root.glob(f"{TABLE}*"))
     # The .csv stands for the .h5 of its name.
     tables = {file.with_suffix(".csv") for file in files if file.suffix in (".csv", ".h5")}
     return sorted(table if table.is_file() else table.with_suffix(".h5") for table in tables)
+
+
+def _lightning_tables(root: Path) -> list[Path]:
+    """The tables from which Lightning Pose trains, one for each camera; none in a project of DeepLabCut."""
+    if not any(root.glob("*.csv")) or read_configuration(root / CONFIG).scorer:
+        return []
+    for prefix in (f"{TABLE}_", ""):
+        declared = {f"{prefix}{view}.csv" for view in view_names(root)}
+        if tables := sorted(file for file in root.glob("*.csv") if normalize("NFC", file.name) in declared):
+            return tables
+    if (root / f"{TABLE}.csv").is_file():
+        return [root / f"{TABLE}.csv"]
+    if not (root / LABELED_DATA).is_dir() or any(root.glob(f"{LABELED_DATA}/*/{TABLE}*")):
+        return []
+
+    # Its frames for testing are in top_new beside top, and a backup in 20260104_top.
+    views = {file.stem.removeprefix(TABLE): file for file in sorted(root.glob(f"{TABLE}_*.csv"))}
+    copies = {f"{view}_new" for view in views}
+    copies |= {view for view in views if DATED.sub("", view) in views.keys() - {view}}
+    return [file for view, file in views.items() if view not in copies]
 
 
 def configuration_of(table: Path) -> Path:
@@ -125,15 +159,14 @@ def _folder_name(table: Path) -> str:
 def _project(path: Path, tables: list[Path]) -> LabelFile:
     """The labels that DeepLabCut would learn from. A table that cannot be read does not cost the others."""
     config = read_configuration(path if _is_configuration(path) else configuration_of(tables[0]))
-    tables, unreadable, other_scorers = _counting_tables(tables, config)
-    videos: dict[str, StoredVideo] = {}
-    for video in config.videos:
-        videos[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in videos else video
+    are_views = tables == _lightning_tables(tables[0].parent)
+    tables, unreadable, passed_over = (tables, {}, "") if are_views else _counting_tables(tables, config)
+    videos = _by_name(config.videos)
 
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
     disputed = []  # folders whose two tables differ
-    remarks = [config.remark, other_scorers, _further_tables(path, tables), _misnamed_tables(path)]
+    remarks = [config.remark, passed_over, _further_tables(path, tables), _misnamed_tables(path)]
     lines: Mapping[str, int] = {}
     for table in tables:
         own = _folder_name(table)
@@ -141,7 +174,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
             file = read_table(table)
             images = _by_image(file.labels)
         except (ValueError, OSError) as error:
-            unreadable[own] = str(error)
+            unreadable[table.name if are_views else own] = str(error)
             continue
         remarks += [file.remark, _passed_over_images(table, images)]
         if _differs_from_hdf(table, images):
@@ -152,13 +185,36 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
             video = videos.get(name, StoredVideo(name))
             (rows if name == own else copied).append([label._replace(video=video) for label in labels])
 
-    if disputed:
-        remedy = "to use the .h5, as DeepLabCut does, move the .csv away"
-        remarks.append(f"from the .csv where the .h5 has other labels ({listed(disputed)}; {remedy})")
     labels, twice = _each_image_once([*rows, *copied])
     labels, unlisted = _of_listed_parts(labels, config)
-    remark = _joined(*remarks, unlisted, twice)
-    return LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+    remark = _joined(*remarks, _on_disputed(disputed), unlisted, twice)
+    file = LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+    return _without_placeholders(file, config)
+
+
+def _by_name(videos: Iterable[StoredVideo]) -> dict[str, StoredVideo]:
+    named: dict[str, StoredVideo] = {}
+    for video in videos:
+        named[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in named else video
+    return named
+
+
+def _without_placeholders(file: LabelFile, config: Configuration) -> LabelFile:
+    """Drop the empty columns of the template's parts and individuals, and its lines to them."""
+    labels = list(file.labels)
+    placed = [label for label in labels if not (isnan(label.x) and isnan(label.y))]
+    if not placed:
+        return file
+    parts = {label.part for label in placed}
+    idle_parts = set(TEMPLATE_PARTS) - parts
+    is_template = config.individuals == TEMPLATE_INDIVIDUALS
+    idle_animals = set(config.individuals if is_template else ()) - {label.individual for label in placed}
+    return file._replace(
+        labels=[one for one in labels if one.part not in idle_parts and one.individual not in idle_animals],
+        # The names of points have their individual if the project has several.
+        individuals=tuple(dict.fromkeys(label.individual for label in labels if label.individual)),
+        edges=without_template_edges(file.edges, parts),
+    )
 
 
 def _further_tables(path: Path, tables: list[Path]) -> str:
@@ -166,7 +222,7 @@ def _further_tables(path: Path, tables: list[Path]) -> str:
     root = path.parent if _is_configuration(path) else path
     is_project = (root / LABELED_DATA).is_dir() or (root / f"{TABLE}.csv").is_file()
     at_top = sorted(root.glob(f"{TABLE}*.csv")) if is_project else []
-    below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0] in at_top else []
+    below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0].parent == root else []
     below += sorted(root.glob(f"{LABELED_DATA}/*/*/{TABLE}*.csv"))  # unzipping may add a folder
     names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
@@ -177,13 +233,20 @@ def _misnamed_tables(path: Path) -> str:
     root = path.parent if _is_configuration(path) else path
     folders = (folder for folder in sorted(root.glob(f"{LABELED_DATA}/*/")) if not project_tables(folder))
     files = (file for folder in folders for file in sorted(folder.glob("[!.]*")))
-    names = listed(f"{file.parent.name}/{file.name}" for file in files if _may_be_edited_table(file))
+    names = listed(f"{file.parent.name}/{file.name}" for file in files if _is_edited_table(file))
     return names and f"without {names} (save a table of labels as {TABLE}_<scorer>.csv)"
 
 
-def _may_be_edited_table(file: Path) -> bool:
-    has_predictions = file.name.startswith(("machinelabels", TRACKED)) or RESULT.match(file.name)
-    return file.suffix.lower() in (".csv", ".xls", ".xlsx", ".ods", ".numbers") and not has_predictions
+def _is_edited_table(file: Path) -> bool:
+    """Tell it by its name if it is no text, and else by its header. Programs keep other tables there, too."""
+    if file.suffix.lower() in (".xls", ".xlsx", ".ods", ".numbers"):
+        return file.name.startswith(TABLE)
+    if file.suffix.lower() != ".csv" or file.name.startswith(("machinelabels", TRACKED)):
+        return False
+    try:
+        return not RESULT.match(file.name) and open_sheet(file, table_reader) is not None
+    except (ValueError, OSError):
+        return False
 
 
 def _passed_over_images(table: Path, images: list[list[Label]]) -> str:
@@ -198,13 +261,20 @@ def _passed_over_images(table: Path, images: list[list[Label]]) -> str:
 
 
 def _of_listed_parts(labels: list[Label], config: Configuration) -> tuple[list[Label], str]:
-    """Keep the labels of the configuration's parts, or all if it has none of them. Returns a remark, too."""
+    """Keep the labels of the configuration's parts, or all if these have none. Returns a remark, too."""
     parts = {*config.parts, *config.landmarks}
-    known = [label for label in labels if label.part in parts] or labels
+    known = [label for label in labels if label.part in parts]
+    if not (config.parts and any(label.has_position for label in known)):
+        return labels, ""
     unknown = {label.part: None for label in labels if label.has_position and label.part not in parts}
-    if unknown and len(known) < len(labels):
+    if unknown:
         return known, f"without the parts that {CONFIG} does not list ({listed(unknown)})"
     return known, ""
+
+
+def _on_disputed(folders: list[str]) -> str:
+    remedy = "to use the .h5, as DeepLabCut does, move the .csv away"
+    return f"from the .csv where the .h5 has other labels ({listed(folders)}; {remedy})" if folders else ""
 
 
 def _differs_from_hdf(table: Path, images: list[list[Label]]) -> bool:
@@ -225,11 +295,18 @@ def _positions(labels: Iterable[Label]) -> dict[tuple, tuple[float, float]]:
 
 
 def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Path], dict[str, str], str]:
-    """One table for each folder that counts; why other folders do not; and a remark on other scorers.
+    """One table for each folder that counts; why other folders do not; and a remark on the other tables.
 
     DeepLabCut reads the scorer's table of each video in its configuration, and all folders if it finds none.
     """
     names = {name.casefold() for video in config.videos for name in _folder_names(video)}
+    cropped = {_folder_name(table).removesuffix(CROPPED) for table in tables if _has_crops(table)}
+    for name in map(str.casefold, cropped):
+        if names & {name, name + CROPPED}:  # its versions differ in which of the two they list
+            names |= {name, name + CROPPED}
+    copies = [name + CROPPED for name in map(_folder_name, tables) if name in cropped]
+    tables = [table for table in tables if _folder_name(table) not in copies]
+
     of_videos = [table for table in tables if _folder_name(table).casefold() in names] or tables
     stem = f"{TABLE}_{config.scorer}"
     of_scorer = [table for table in of_videos if normalize("NFC", table.stem) == stem] or of_videos
@@ -241,8 +318,20 @@ def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Pa
             cause = f"is not by the scorer {config.scorer} of" if is_listed else "is of no video in"
             left_out[_folder_name(table)] = f"{table}: {cause} {CONFIG}; to use it, give its own folder"
     unused = [table.name for table in tables if chosen.get(_folder_name(table), table) != table]
-    remark = f"without the tables of other scorers or views ({listed(unused)})" if unused else ""
-    return sorted(chosen.values()), left_out, remark
+    on_scorers = f"without the tables of other scorers ({listed(unused)})" if unused else ""
+    on_crops = f"without DeepLabCut's random crops of labelled frames ({listed(copies)})" if copies else ""
+    return sorted(chosen.values()), left_out, _joined(on_scorers, on_crops)
+
+
+def _has_crops(table: Path) -> bool:
+    """Tell whether DeepLabCut 2.2 has made a table. A person may label a cropped video of that name."""
+    if not _folder_name(table).endswith(CROPPED):
+        return False
+    try:
+        images = {label.image for label in read_table(table).labels}
+    except (ValueError, OSError):
+        return False
+    return bool(images) and all(RANDOM_CROP.fullmatch(stem_of(image)) for image in images)
 
 
 def _folder_names(video: StoredVideo) -> tuple[str, str]:
@@ -340,6 +429,8 @@ def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]], *, is_of_one_
     if image := _image_in(row):
         image, video = _located(image, table, may_have_moved=is_of_one_folder)
         extracted = EXTRACTED_FRAME.fullmatch(stem_of(image))
+        if not extracted and table.with_name(LIGHTNING_PROJECT).is_file():
+            extracted = LIGHTNING_FRAME.fullmatch(stem_of(image))
         frame = int(extracted[1]) if extracted else nan
     else:
         analysed = RESULT.match(normalize("NFC", table.name))
