@@ -100,5 +100,5 @@ def test_an_h5_that_differs_from_its_csv_is_named(tmp_path, shift_px, count, is_
 def test_a_spreadsheet_in_a_folder_without_labels_is_named_unless_it_has_predictions(tmp_path, name, is_said):
     deeplabcut(tmp_path, "a")
     (tmp_path / "labeled-data/b").mkdir()
-    (tmp_path / "labeled-data/b" / name).touch()
+    (tmp_path / "labeled-data/b" / name).write_text("scorer,me,me\nbodyparts,nose,nose\ncoords,x,y\n")
     assert (name in remarks_of(tmp_path)) == is_said

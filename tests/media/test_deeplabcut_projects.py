@@ -100,10 +100,9 @@ def test_each_damaged_table_of_a_camera_is_named(tmp_path):
     assert len(file_of(tmp_path).unreadable) == 2
 
 
-@pytest.mark.parametrize("name", ["selected_frames.csv", "notes.xlsx"])
-def test_a_table_without_labels_among_the_images_needs_no_remark(tmp_path, name):
+def test_a_table_without_labels_among_the_images_needs_no_remark(tmp_path):
     two_cameras(tmp_path)
-    (tmp_path / "labeled-data/day1_top" / name).write_text("img001.png\nimg003.png\n")
+    (tmp_path / "labeled-data/day1_top/selected_frames.csv").write_text("img001.png\nimg003.png\n")
     assert file_of(tmp_path).remark == ""
 
 

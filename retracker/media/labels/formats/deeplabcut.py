@@ -238,13 +238,13 @@ def _misnamed_tables(path: Path) -> str:
 
 
 def _is_edited_table(file: Path) -> bool:
-    """Tell it by its name if it is no text, and else by its header. Programs keep other tables there, too."""
-    if file.suffix.lower() in (".xls", ".xlsx", ".ods", ".numbers"):
-        return file.name.startswith(TABLE)
-    if file.suffix.lower() != ".csv" or file.name.startswith(("machinelabels", TRACKED)):
+    """Only people save spreadsheets there. Programs write a .csv of frames, too, so its header decides."""
+    if file.name.startswith(("machinelabels", TRACKED)) or RESULT.match(file.name):
         return False
+    if file.suffix.lower() != ".csv":
+        return file.suffix.lower() in (".xls", ".xlsx", ".ods", ".numbers")
     try:
-        return not RESULT.match(file.name) and open_sheet(file, table_reader) is not None
+        return open_sheet(file, table_reader) is not None
     except (ValueError, OSError):
         return False
 
