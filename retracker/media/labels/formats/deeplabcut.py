@@ -102,8 +102,8 @@ def project_tables(path: Path) -> list[Path]:
     if path.is_file() and not _is_configuration(path):
         return [path] if path.match(f"{TABLE}*.csv") and configuration_of(path).is_file() else []
     root = path.parent if _is_configuration(path) else path
-    if tables := _lightning_tables(root):
-        return tables
+    if views := _lightning_tables(root):
+        return views
     folder = root if _absolute(root).name == LABELED_DATA else root / LABELED_DATA
     files = list(folder.glob(f"*/{TABLE}*")) or list(root.glob(f"{TABLE}*"))
     # The .csv stands for the .h5 of its name.
