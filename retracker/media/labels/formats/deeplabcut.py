@@ -1,7 +1,7 @@
 """DeepLabCut and Lightning Pose: tables of labels or of predictions, and the projects that hold them.
 
 A project of DeepLabCut has ``config.yaml``, and a table in ``labeled-data/<video>`` for each video. One of
-Lightning Pose has a single table, ``CollectedData.csv``, beside ``labeled-data``.
+Lightning Pose has ``CollectedData.csv`` beside ``labeled-data``, or one such table for each camera.
 """
 
 import csv
@@ -9,28 +9,35 @@ import io
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from datetime import date
-from itertools import pairwise, product
+from itertools import product
 from math import dist, isnan, nan
 from pathlib import Path, PureWindowsPath
-from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import numpy as np
-import yaml
 from jaxtyping import Float
 
-from retracker.media.files import replacing, write_text
+from retracker.media.files import replacing
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.analysed_crops import remark_on_crop
 from retracker.media.labels.containers import DAMAGED, hdf5_names
+from retracker.media.labels.deeplabcut_config import (
+    CONFIG,
+    CROPPED,
+    LIGHTNING_PROJECT,
+    SCORER,
+    TEMPLATE_INDIVIDUALS,
+    TEMPLATE_PARTS,
+    Configuration,
+    read_configuration,
+    view_names,
+    without_template_edges,
+)
+from retracker.media.labels.deeplabcut_config import write_configuration as write_configuration
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     UNSCORED,
-    Edges,
     Export,
     Label,
     LabelFile,
@@ -47,32 +54,21 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.stored_pixels import orientations_of, remark_on_turning, upright
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, read_hdf, write_hdf
-from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, open_text, unescape_formula
+from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, unescape_formula
 
 PROGRAM = "DeepLabCut"
-CONFIG, LABELED_DATA, TABLE = "config.yaml", "labeled-data", "CollectedData"
+LABELED_DATA, TABLE = "labeled-data", "CollectedData"
 DRAWN = re.compile(r".+(DLC|DeepCut|_superanimal)_.+_(labeled|full).*")  # a video with predictions drawn in
-SCORER = "retracker"  # the annotator, in the files that we write
 TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
 RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
+RANDOM_CROP = re.compile(r".+c\d+")  # DeepLabCut 2.2 names those of img042 img042c0, img042c1 and so on
+LIGHTNING_FRAME = re.compile(r"frame(\d+)")  # besides img042, as Lightning Pose's manual names a frame
+DATED = re.compile(r"^_[\d-]+(?=_)")  # how its users name the backups of their tables
 UNLABELLED, SEEN = 0, 2  # in Lightning Pose's column visible; 1 is occluded
 ROUNDED_PX = 1.0  # by which a spreadsheet may move a label when it saves fewer digits
 MAX_ROWS = 10**8  # of predictions: more than a month of video
-MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
-
-
-class Configuration(NamedTuple):
-    """What ``config.yaml`` says of the labels. They can do without all of it."""
-
-    scorer: str = ""
-    videos: tuple[StoredVideo, ...] = ()
-    parts: tuple[str, ...] = ()
-    landmarks: tuple[str, ...] = ()  # its uniquebodyparts
-    individuals: tuple[str, ...] = ()
-    edges: Edges = ()
-    remark: str = ""
 
 
 def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
@@ -106,13 +102,33 @@ def project_tables(path: Path) -> list[Path]:
     if path.is_file() and not _is_configuration(path):
         return [path] if path.match(f"{TABLE}*.csv") and configuration_of(path).is_file() else []
     root = path.parent if _is_configuration(path) else path
-    if (root / f"{TABLE}.csv").is_file() and not read_configuration(root / CONFIG).scorer:  # Lightning Pose
-        return [root / f"{TABLE}.csv"]
+    if views := _lightning_tables(root):
+        return views
     folder = root if _absolute(root).name == LABELED_DATA else root / LABELED_DATA
     files = list(folder.glob(f"*/{TABLE}*")) or list(root.glob(f"{TABLE}*"))
     # The .csv stands for the .h5 of its name.
     tables = {file.with_suffix(".csv") for file in files if file.suffix in (".csv", ".h5")}
     return sorted(table if table.is_file() else table.with_suffix(".h5") for table in tables)
+
+
+def _lightning_tables(root: Path) -> list[Path]:
+    """The tables from which Lightning Pose trains, one for each camera; none in a project of DeepLabCut."""
+    if not any(root.glob("*.csv")) or read_configuration(root / CONFIG).scorer:
+        return []
+    for prefix in (f"{TABLE}_", ""):
+        declared = {f"{prefix}{view}.csv" for view in view_names(root)}
+        if tables := sorted(file for file in root.glob("*.csv") if normalize("NFC", file.name) in declared):
+            return tables
+    if (root / f"{TABLE}.csv").is_file():
+        return [root / f"{TABLE}.csv"]
+    if not (root / LABELED_DATA).is_dir() or any(root.glob(f"{LABELED_DATA}/*/{TABLE}*")):
+        return []
+
+    # Its frames for testing are in top_new beside top, and a backup in 20260104_top.
+    views = {file.stem.removeprefix(TABLE): file for file in sorted(root.glob(f"{TABLE}_*.csv"))}
+    copies = {f"{view}_new" for view in views}
+    copies |= {view for view in views if DATED.sub("", view) in views.keys() - {view}}
+    return [file for view, file in views.items() if view not in copies]
 
 
 def configuration_of(table: Path) -> Path:
@@ -143,15 +159,14 @@ def _folder_name(table: Path) -> str:
 def _project(path: Path, tables: list[Path]) -> LabelFile:
     """The labels that DeepLabCut would learn from. A table that cannot be read does not cost the others."""
     config = read_configuration(path if _is_configuration(path) else configuration_of(tables[0]))
-    tables, unreadable, other_scorers = _counting_tables(tables, config)
-    videos: dict[str, StoredVideo] = {}
-    for video in config.videos:
-        videos[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in videos else video
+    are_views = tables == _lightning_tables(tables[0].parent)
+    tables, unreadable, passed_over = (tables, {}, "") if are_views else _counting_tables(tables, config)
+    videos = _by_name(config.videos)
 
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
     disputed = []  # folders whose two tables differ
-    remarks = [config.remark, other_scorers, _further_tables(path, tables), _misnamed_tables(path)]
+    remarks = [config.remark, passed_over, _further_tables(path, tables), _misnamed_tables(path)]
     lines: Mapping[str, int] = {}
     for table in tables:
         own = _folder_name(table)
@@ -159,7 +174,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
             file = read_table(table)
             images = _by_image(file.labels)
         except (ValueError, OSError) as error:
-            unreadable[own] = str(error)
+            unreadable[table.name if are_views else own] = str(error)
             continue
         remarks += [file.remark, _passed_over_images(table, images)]
         if _differs_from_hdf(table, images):
@@ -170,13 +185,36 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
             video = videos.get(name, StoredVideo(name))
             (rows if name == own else copied).append([label._replace(video=video) for label in labels])
 
-    if disputed:
-        remedy = "to use the .h5, as DeepLabCut does, move the .csv away"
-        remarks.append(f"from the .csv where the .h5 has other labels ({listed(disputed)}; {remedy})")
     labels, twice = _each_image_once([*rows, *copied])
     labels, unlisted = _of_listed_parts(labels, config)
-    remark = _joined(*remarks, unlisted, twice)
-    return LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+    remark = _joined(*remarks, _on_disputed(disputed), unlisted, twice)
+    file = LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+    return _without_placeholders(file, config)
+
+
+def _by_name(videos: Iterable[StoredVideo]) -> dict[str, StoredVideo]:
+    named: dict[str, StoredVideo] = {}
+    for video in videos:
+        named[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in named else video
+    return named
+
+
+def _without_placeholders(file: LabelFile, config: Configuration) -> LabelFile:
+    """Drop the empty columns of the template's parts and individuals, and its lines to them."""
+    labels = list(file.labels)
+    placed = [label for label in labels if not (isnan(label.x) and isnan(label.y))]
+    if not placed:
+        return file
+    parts = {label.part for label in placed}
+    idle_parts = set(TEMPLATE_PARTS) - parts
+    is_template = config.individuals == TEMPLATE_INDIVIDUALS
+    idle_animals = set(config.individuals if is_template else ()) - {label.individual for label in placed}
+    return file._replace(
+        labels=[one for one in labels if one.part not in idle_parts and one.individual not in idle_animals],
+        # The names of points have their individual if the project has several.
+        individuals=tuple(dict.fromkeys(label.individual for label in labels if label.individual)),
+        edges=without_template_edges(file.edges, parts),
+    )
 
 
 def _further_tables(path: Path, tables: list[Path]) -> str:
@@ -184,7 +222,7 @@ def _further_tables(path: Path, tables: list[Path]) -> str:
     root = path.parent if _is_configuration(path) else path
     is_project = (root / LABELED_DATA).is_dir() or (root / f"{TABLE}.csv").is_file()
     at_top = sorted(root.glob(f"{TABLE}*.csv")) if is_project else []
-    below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0] in at_top else []
+    below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0].parent == root else []
     below += sorted(root.glob(f"{LABELED_DATA}/*/*/{TABLE}*.csv"))  # unzipping may add a folder
     names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
@@ -195,13 +233,20 @@ def _misnamed_tables(path: Path) -> str:
     root = path.parent if _is_configuration(path) else path
     folders = (folder for folder in sorted(root.glob(f"{LABELED_DATA}/*/")) if not project_tables(folder))
     files = (file for folder in folders for file in sorted(folder.glob("[!.]*")))
-    names = listed(f"{file.parent.name}/{file.name}" for file in files if _may_be_edited_table(file))
+    names = listed(f"{file.parent.name}/{file.name}" for file in files if _is_edited_table(file))
     return names and f"without {names} (save a table of labels as {TABLE}_<scorer>.csv)"
 
 
-def _may_be_edited_table(file: Path) -> bool:
-    has_predictions = file.name.startswith(("machinelabels", TRACKED)) or RESULT.match(file.name)
-    return file.suffix.lower() in (".csv", ".xls", ".xlsx", ".ods", ".numbers") and not has_predictions
+def _is_edited_table(file: Path) -> bool:
+    """Only people save spreadsheets there. Programs write a .csv of frames, too, so its header decides."""
+    if file.name.startswith(("machinelabels", TRACKED)) or RESULT.match(file.name):
+        return False
+    if file.suffix.lower() != ".csv":
+        return file.suffix.lower() in (".xls", ".xlsx", ".ods", ".numbers")
+    try:
+        return open_sheet(file, table_reader) is not None
+    except (ValueError, OSError):
+        return False
 
 
 def _passed_over_images(table: Path, images: list[list[Label]]) -> str:
@@ -216,13 +261,20 @@ def _passed_over_images(table: Path, images: list[list[Label]]) -> str:
 
 
 def _of_listed_parts(labels: list[Label], config: Configuration) -> tuple[list[Label], str]:
-    """Keep the labels of the configuration's parts, or all if it has none of them. Returns a remark, too."""
+    """Keep the labels of the configuration's parts, or all if these have none. Returns a remark, too."""
     parts = {*config.parts, *config.landmarks}
-    known = [label for label in labels if label.part in parts] or labels
+    known = [label for label in labels if label.part in parts]
+    if not (config.parts and any(label.has_position for label in known)):
+        return labels, ""
     unknown = {label.part: None for label in labels if label.has_position and label.part not in parts}
-    if unknown and len(known) < len(labels):
+    if unknown:
         return known, f"without the parts that {CONFIG} does not list ({listed(unknown)})"
     return known, ""
+
+
+def _on_disputed(folders: list[str]) -> str:
+    remedy = "to use the .h5, as DeepLabCut does, move the .csv away"
+    return f"from the .csv where the .h5 has other labels ({listed(folders)}; {remedy})" if folders else ""
 
 
 def _differs_from_hdf(table: Path, images: list[list[Label]]) -> bool:
@@ -243,11 +295,18 @@ def _positions(labels: Iterable[Label]) -> dict[tuple, tuple[float, float]]:
 
 
 def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Path], dict[str, str], str]:
-    """One table for each folder that counts; why other folders do not; and a remark on other scorers.
+    """One table for each folder that counts; why other folders do not; and a remark on the other tables.
 
     DeepLabCut reads the scorer's table of each video in its configuration, and all folders if it finds none.
     """
     names = {name.casefold() for video in config.videos for name in _folder_names(video)}
+    cropped = {_folder_name(table).removesuffix(CROPPED) for table in tables if _has_crops(table)}
+    for name in map(str.casefold, cropped):
+        if names & {name, name + CROPPED}:  # its versions differ in which of the two they list
+            names |= {name, name + CROPPED}
+    copies = [name + CROPPED for name in map(_folder_name, tables) if name in cropped]
+    tables = [table for table in tables if _folder_name(table) not in copies]
+
     of_videos = [table for table in tables if _folder_name(table).casefold() in names] or tables
     stem = f"{TABLE}_{config.scorer}"
     of_scorer = [table for table in of_videos if normalize("NFC", table.stem) == stem] or of_videos
@@ -259,61 +318,26 @@ def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Pa
             cause = f"is not by the scorer {config.scorer} of" if is_listed else "is of no video in"
             left_out[_folder_name(table)] = f"{table}: {cause} {CONFIG}; to use it, give its own folder"
     unused = [table.name for table in tables if chosen.get(_folder_name(table), table) != table]
-    remark = f"without the tables of other scorers or views ({listed(unused)})" if unused else ""
-    return sorted(chosen.values()), left_out, remark
+    on_scorers = f"without the tables of other scorers ({listed(unused)})" if unused else ""
+    on_crops = f"without DeepLabCut's random crops of labelled frames ({listed(copies)})" if copies else ""
+    return sorted(chosen.values()), left_out, _joined(on_scorers, on_crops)
+
+
+def _has_crops(table: Path) -> bool:
+    """Tell whether DeepLabCut 2.2 has made a table. A person may label a cropped video of that name."""
+    if not _folder_name(table).endswith(CROPPED):
+        return False
+    try:
+        images = {label.image for label in read_table(table).labels}
+    except (ValueError, OSError):
+        return False
+    return bool(images) and all(RANDOM_CROP.fullmatch(stem_of(image)) for image in images)
 
 
 def _folder_names(video: StoredVideo) -> tuple[str, str]:
     """Those that its labels may have. ``propose`` also takes a folder of images, or a pattern in one."""
     name = normalize("NFC", PureWindowsPath(video.path).name)
     return video.name, folder_of(video.path) if "*" in name or "%" in name else name
-
-
-def read_configuration(file: Path) -> Configuration:
-    """That of a project; of a damaged file, only a remark."""
-    if not file.is_file():
-        return Configuration()
-    if file.stat().st_size > MAX_CONFIG_BYTES:
-        return Configuration(remark=f"without {file.name}, which has more than {MAX_CONFIG_BYTES >> 20} MB")
-    try:
-        with open_text(file, code_page="cp1252") as text:
-            config = yaml.load(text, yaml.BaseLoader)  # all values stay text
-        videos = tuple(_stored_video(*entry) for entry in (config.get("video_sets") or {}).items())
-        is_multi = config.get("multianimalproject", "").lower() == "true"
-        return Configuration(
-            scorer=normalize("NFC", config.get("scorer", "")).strip(),
-            videos=videos,
-            parts=_names(config.get("multianimalbodyparts" if is_multi else "bodyparts")),
-            landmarks=_names(config.get("uniquebodyparts")) if is_multi else (),
-            individuals=_names(config.get("individuals")) if is_multi else (),
-            edges=_edges(config.get("skeleton")),
-        )
-    except (yaml.YAMLError, ValueError, AttributeError, TypeError, RecursionError):
-        return Configuration(remark=f"without {file.name}, which is damaged")
-
-
-def _names(entries: Any) -> tuple[str, ...]:
-    # Of a list that stands for a text, aliases may make billions of entries: it is never spelt out.
-    return tuple(normalize("NFC", name).strip() for name in entries) if isinstance(entries, list) else ()
-
-
-def _edges(skeleton: Any) -> Edges:
-    """An entry of more than two parts is a chain. One that is no list of parts does not cost the labels."""
-    edges: list[tuple[str, str]] = []
-    for chain in {id(entry): entry for entry in skeleton or ()}.values():  # an alias counts once
-        with suppress(TypeError):
-            edges += pairwise(_names(chain))
-    return tuple(dict.fromkeys(edges))
-
-
-def _stored_video(path: str, settings: Any) -> StoredVideo:
-    """An entry of ``video_sets``. Its crop applies only if frames were extracted with cropping."""
-    video = StoredVideo.at(path)
-    try:
-        left, right, top, bottom = map(int, settings["crop"].split(","))
-    except (ValueError, LookupError, TypeError, AttributeError):
-        return video
-    return video._replace(crop=(left, top, right, bottom))
 
 
 # Tables.
@@ -352,7 +376,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     if first is None or not _image_in(first):
         of_frames = (label for row in sheet.rows() for label in _row(row, columns, is_of_one_folder=False))
         doubt = UNSCORED if "likelihood" in sheet.names else ""
-        return LabelFile(PROGRAM, of_frames, remark_on_crop(Path(sheet.path)), individuals, on_placed=doubt)
+        return LabelFile(PROGRAM, of_frames, individuals=individuals, on_placed=doubt)
 
     is_of_one_folder = len({PureWindowsPath(_image_in(row)).parent for row in sheet.rows()}) == 1
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
@@ -405,6 +429,8 @@ def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]], *, is_of_one_
     if image := _image_in(row):
         image, video = _located(image, table, may_have_moved=is_of_one_folder)
         extracted = EXTRACTED_FRAME.fullmatch(stem_of(image))
+        if not extracted and table.with_name(LIGHTNING_PROJECT).is_file():
+            extracted = LIGHTNING_FRAME.fullmatch(stem_of(image))
         frame = int(extracted[1]) if extracted else nan
     else:
         analysed = RESULT.match(normalize("NFC", table.name))
@@ -512,43 +538,6 @@ def write(path: Path, labels: Iterable[Label]) -> None:
         return
     with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
         csv.writer(file).writerows(_lines(columns, rows, 3 if has_images else 1))
-
-
-def write_configuration(
-    project: Path,
-    videos: Sequence[StoredVideo],
-    individuals: Sequence[str],
-    parts: Sequence[str],
-    landmarks: Sequence[str] = (),
-    edges: Edges = (),
-) -> None:
-    """``config.yaml``, with the keys that DeepLabCut needs to extract and to label further frames."""
-    crops = {video.path: {"crop": "0, {1}, 0, {0}".format(*video.size or (0, 0))} for video in videos}
-    is_multi, today = any(individuals), date.today()
-    config: dict[str, object] = {
-        "Task": project.name,
-        "scorer": SCORER,
-        "date": f"{today:%b}{today.day}",
-        "iteration": 0,
-    }
-    config |= {"project_path": str(project.absolute()), "video_sets": crops, "multianimalproject": is_multi}
-    config["bodyparts"] = "MULTI!" if is_multi else [*parts, *landmarks]
-    if is_multi:
-        config |= {
-            "individuals": list(individuals),
-            "multianimalbodyparts": list(parts),
-            "uniquebodyparts": list(landmarks),
-        }
-    config |= {"start": 0, "stop": 1, "numframes2pick": 20, "cropping": False}
-    config |= {"skeleton": list(map(list, edges)), "dotsize": 6, "pcutoff": 0.6, "colormap": "rainbow"}
-    write_text(project / CONFIG, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))
-
-
-class _Quoting(yaml.SafeDumper):
-    """DeepLabCut reads YAML 1.2, in which 08 and 1e3 are numbers. PyYAML, of YAML 1.1, leaves them bare."""
-
-
-_Quoting.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"[-+.\d]"), list("-+.0123456789"))
 
 
 def _cells(grid: LabelGrid, *, has_images: bool) -> tuple[list[tuple[str, str]], Float[np.ndarray, "R C 3"]]:
