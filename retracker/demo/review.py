@@ -55,7 +55,7 @@ def read_upload(path: Path, clip: SessionClip) -> Labels:
     folders = clip.path.absolute().parent.parts[1:] if clip.path.name == name else ()
     nowhere = path.joinpath(*folders, name)
     try:
-        labels = read_queries(path, str(nowhere))
+        labels = read_queries(path, str(nowhere), is_upload=True)
     except ValueError as error:
         raise ValueError(str(error).replace(str(nowhere), clip.name)) from error
     return replace(labels, description=labels.description.replace(str(nowhere.resolve()), clip.name))

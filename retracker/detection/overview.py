@@ -22,7 +22,7 @@ from retracker.visualize.drawing import WHITE, Layer, hues, text, to_image
 from retracker.visualize.panels import picture_sheet
 
 MAX_NAMED = 40  # parts, animals or sources in a line
-MAX_FOLDERS = 10  # that are named for one source
+MAX_FOLDERS = 2  # that are named for one source
 MAX_TILES = 12
 TILE_SIZE = 300, 400  # height and width of a frame on the sheet; its crop gets a square beside it
 RADIUS_PX = 3.0
@@ -65,7 +65,7 @@ def lines_of(lessons: Sequence[Lesson]) -> tuple[str, ...]:
         f"{_counted(len(frames), 'labelled frame')} of {videos}; {with_video} have their video at hand"
     )
     for n, source in enumerate(labels.sources[:MAX_NAMED]):
-        lines += [_of_source(source, is_first=n == 0), *_of_files(source.files)]
+        lines.append(", ".join([_of_source(source, is_first=n == 0), *_of_files(source.files)]))
     if more := labels.sources[MAX_NAMED:]:
         lines.append(f"{sum(source.num_frames for source in more)} frames from {len(more)} further sources")
     if labels.empty_frames:
@@ -110,10 +110,10 @@ def _of_files(files: Sequence[Path]) -> list[str]:
     by_folder: dict[Path, list[str]] = {}
     for file in map(Path, map(os.path.abspath, files)):
         by_folder.setdefault(file.parent, []).append(file.name)
-    lines = [f"  in {folder}: {listed(names)}" for folder, names in by_folder.items()]
-    if len(lines) > MAX_FOLDERS:
-        return [*lines[:MAX_FOLDERS], f"  and in {_counted(len(lines) - MAX_FOLDERS, 'further folder')}"]
-    return lines
+    places = [f"in {folder} ({listed(names)})" for folder, names in by_folder.items()]
+    if len(places) > MAX_FOLDERS:
+        return [*places[:MAX_FOLDERS], f"and in {_counted(len(places) - MAX_FOLDERS, 'further folder')}"]
+    return places
 
 
 def _line(noun: str, names: Sequence[str], counts: Int[np.ndarray, " N"]) -> str:
@@ -134,8 +134,8 @@ def _points(noun: str, labels: LabelledFrames) -> str:
 def _of_crop(body: Body, parts: Sequence[str]) -> Iterator[str]:
     height, width = body.size
     turning = "stay upright, as the labels do" if body.is_upright else "turn with the body"
-    yield f"crops of {width} x {height} px, which {turning}"
-    yield f"a body length of {body.length * abs(body.turn):.0f} px, which is {body.length:.0f} px in a crop"
+    lengths = f"a body of {body.length * abs(body.turn):.0f} px is {body.length:.0f} px long in them"
+    yield f"crops of {width} x {height} px, which {turning}; {lengths}"
     if mirrored_share(body):
         pairs = listed(f"{parts[n]} and {parts[other]}" for n, other in enumerate(body.partners) if n < other)
         yield f"mirror images, too, in which {pairs or 'no parts'} change places"

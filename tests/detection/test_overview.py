@@ -11,7 +11,7 @@ from retracker import Label, StoredVideo, learning
 from retracker.__main__ import main
 from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels.reading import read_labelled_frames
-from retracker.media.image import read_image
+from retracker.media.image import read_image, write_image
 from retracker.media.video import write_video
 
 PARTS = {"nose": 16, "leftear": 7 - 7j, "rightear": 7 + 7j, "tail": -16}
@@ -241,7 +241,7 @@ def test_the_overview_says_where_a_sources_frames_were_read(tmp_path):
     write_video(tmp_path / "a.mp4", torch.from_numpy(np.array(IMAGES)).permute(0, 3, 1, 2), fps=8)
     rows = [f"{one.frame},{one.x},{one.y},{one.part}" for one in labels_of(mouse)]
     (tmp_path / "a.csv").write_text("\n".join(["t,x,y,name", *rows]))
-    assert f"  in {tmp_path}: a.mp4" in planned(tmp_path / "a.csv", tmp_path)[0].lines
+    assert f"in {tmp_path} (a.mp4)" in str(planned(tmp_path / "a.csv", tmp_path)[0])
 
 
 @pytest.mark.parametrize("gap", [0, 60])
@@ -249,3 +249,15 @@ def test_a_still_part_that_another_animal_has_elsewhere_is_no_landmark(gap):
     ann = labels_of(lambda t: mouse(t) | {"foot": 9 + 9j}, "ann")
     bob = labels_of(lambda t: mouse(t + 1) | ({} if t else {"foot": 9 + gap + 9j}), "bob")
     assert ("foot" in read_labelled_frames([ann + bob]).parts) == bool(gap)
+
+
+def test_the_overview_of_many_folders_is_as_long_as_that_of_one(tmp_path):
+    def lines_of(num_folders):
+        labels = []
+        for label in labels_of(mouse):
+            image = tmp_path / f"day{label.frame % num_folders}/{label.frame}.png"
+            write_image(image, torch.from_numpy(IMAGES[label.frame]).permute(2, 0, 1))
+            labels.append(label._replace(video=StoredVideo(image.parent.name), image=str(image)))
+        return planned([labels, labels], tmp_path)[0].lines
+
+    assert len(lines_of(10)) == len(lines_of(1))

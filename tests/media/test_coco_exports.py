@@ -7,7 +7,7 @@ import pytest
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, centre, film
 
 from retracker import read_labels
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import NO_VIDEO
@@ -153,3 +153,12 @@ def test_an_export_of_keypoints_is_not_advised_again(tmp_path):
 
 def test_points_that_the_export_has_dropped_beside_skeletons_are_named(tmp_path):
     assert "corner" in file_of(export(tmp_path, [shape(1)], categories=[MOUSE, CORNER])).remark
+
+
+def test_frames_that_are_taken_from_their_video_need_no_remark(labelled_video):
+    assert not read_labelled_frames([labelled_video[0]], labelled_video[1]).doubts
+
+
+def test_an_export_without_images_asks_for_its_video(tmp_path):
+    with pytest.raises(ValueError, match="do not say which video"):
+        read_labelled_frames([export(tmp_path, [shape(1)])])

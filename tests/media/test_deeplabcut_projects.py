@@ -8,7 +8,7 @@ from label_projects import centre, deeplabcut
 
 from retracker import StoredVideo, read_labels
 from retracker.demo.importing import contents_of
-from retracker.detection.labels import read_labelled_frames
+from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.extracted_frames import write_portable_configuration
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.formats.deeplabcut import read_configuration, write_configuration

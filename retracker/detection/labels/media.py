@@ -3,6 +3,7 @@
 import glob
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from math import isnan
 from pathlib import Path
 from typing import NamedTuple
 
@@ -153,7 +154,9 @@ class SourceMedia:
         if is_frame or find_image(label, self.path) is not None:
             return False
         stored = label.video if label.video.name else self._tracked
-        names = ["" if stored.is_stills or video != NO_VIDEO else stored.title, image_file(label)]
+        names = ["" if stored.is_stills or video != NO_VIDEO else stored.title]
+        if label.video.name or video != NO_VIDEO or isnan(label.frame):  # else any video may give the frame
+            names.append(image_file(label))
         if not any(names) and self._own.stored.title in self._undecided:
             names = [self._own.stored.title]
         self.doubts += [self._on_missing(name) for name in names if name] or [NAMELESS.of()]

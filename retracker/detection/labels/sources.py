@@ -282,7 +282,11 @@ def _image_of(
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
         decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
         decoded = decoded if decoded.shape[:2] == first.video.size else None
-    if image is not None and first.video.is_stills and (resized := _other_size(first, image)):
+    if (
+        image is not None
+        and (first.video.is_stills or not first.video.name)
+        and (resized := _other_size(first, image))
+    ):
         return None, NO_VIDEO, resized
 
     if is_unreadable:
@@ -293,7 +297,7 @@ def _image_of(
     if image is None and first.image and any((first.video.crop or ())[:2]):
         return None, NO_VIDEO, LOST_CROP
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
-        is_stand_in = image is None and first.image and not video.is_images
+        is_stand_in = image is None and first.image and first.video.name and not video.is_images
         kind = _why_replaced(first, source) if is_stand_in else None
         return decoded, NO_VIDEO if first.video.is_stills or video.is_stills else video, kind
     return image, NO_VIDEO, None if video.frames is None or video.is_stills else OTHER_IMAGE

@@ -11,7 +11,7 @@ from jaxtyping import UInt8
 from retracker.media.image import read_image, to_bytes, to_rgb, value_range
 from retracker.media.labels.formats.sleap import packaged_frame
 from retracker.media.labels.nearby import find_image, is_packaged
-from retracker.media.labels.records import EXTRACTED_FRAME, Label, LabelledVideo, stem_of
+from retracker.media.labels.records import EXTRACTED_FRAME, Label, LabelledVideo, folder_of, stem_of
 from retracker.media.layout import interleaved
 
 Image = UInt8[np.ndarray, "H W 3"]
@@ -51,7 +51,12 @@ def frame_in(label: Label, video: LabelledVideo) -> float:
         return video.frame_of_image[stem]
     if label.image and is_extracted and label.video.name in (video.stem, ""):
         return nan
-    if label.image and not extracted and video.frame_of_image and label.video.name == video.stem:
+    if (
+        label.image
+        and not extracted
+        and video.frame_of_image
+        and video.stem in (label.video.name, folder_of(label.image))
+    ):
         return nan  # its folder has lost it, and another image has its place
     return int(extracted[1]) if extracted and video.path is not None else label.frame
 

@@ -70,10 +70,11 @@ def read_queries(
     stills: FrameSource | None = None,
     *,
     is_strict: bool = False,
+    is_upload: bool = False,
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
-    labels = None if is_npz(path) else find_labels(path, video, window, files, stills)
-    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills)
+    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills, is_upload)
+    labels = None if is_npz(path) else _labels_of(Path(path), labelled, window)
     return labels or read_plain_queries(path, video=labelled, is_strict=is_strict)
 
 
@@ -85,10 +86,14 @@ def find_labels(
     stills: FrameSource | None = None,
 ) -> Labels | None:
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
-    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files), stills)
+    labelled = LabelledVideo(None if video is None else Path(video), tuple(files), stills)
+    return _labels_of(Path(path), labelled, window)
+
+
+def _labels_of(file: Path, labelled: LabelledVideo, window: Window) -> Labels | None:
     usable = _read_usable(file, labelled, window, None)
     if usable is None and file.is_dir():
-        raise unknown_format(f"{path}: is no project of DeepLabCut and no dataset of COCO")
+        raise unknown_format(f"{file}: is no project of DeepLabCut and no dataset of COCO")
     if usable is None:
         return None
     labels, of_other_video = _chosen(usable, labelled, file)
@@ -99,7 +104,7 @@ def find_labels(
         started = {label.name for label in inside.by_video.get(labels[0].video, [])}
         labels = inside.by_video.get(labels[0].video, []) + [one for one in labels if one.name not in started]
 
-    orientations, on_images = inspect_listed(labels, file)
+    orientations, on_images = inspect_listed([] if labelled.is_upload else labels, file)
     labels, unnumbered = _numbered(upright(labels, orientations), labelled, file, usable.file.lines)
     labels, labelled_size, cropped = uncropped(labels, labelled, file)
     labels, misplaced = _without_blemishes(labels, labelled)
@@ -161,7 +166,7 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     # Tables ask the video for its units and its images, and Tracker for its rotation.
     is_project = path.is_dir() or starts_with(path, HDF5) or path.suffix.lower() in (".json", ".yaml", ".yml")
     may_ask = video.is_tiff or video.is_images or starts_with(path, (ZIP, *XML))
-    if not path.exists() or (may_ask and not is_project):
+    if video.is_upload or not path.exists() or (may_ask and not is_project):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]
     files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]

@@ -36,7 +36,7 @@ def other_video(path: Path, stated: str, video: LabelledVideo, *, is_strict: boo
     """
     if not stated or video.path is None:
         return ""
-    wanted = Wanted(video_called(stated), path)
+    wanted = Wanted(video_called(stated), None if video.is_upload else path)
     match = resolve(wanted, [video, *videos_near(wanted, video.path.parent)] if video.frames else [video])
     if is_strict and match.evidence and not wanted.is_namesake(video) and match.video is not video:
         remedy = "give that video and name the table after it, or correct the column"

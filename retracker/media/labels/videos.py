@@ -49,7 +49,10 @@ def entries_of(
     def may_be_it(wanted: Wanted) -> bool:
         return wanted.is_namesake(video) if wanted.stated is None else wanted.stated.resolve() == video.place
 
-    entries = (wanted_video(stored, labels, path) for stored, labels in by_video.items())
+    entries = (
+        Wanted(stored, None) if video.is_upload else wanted_video(stored, labels, path)
+        for stored, labels in by_video.items()
+    )
     rivals = list(filter(may_be_it, entries))
     return owners_of(video, rivals) if rivals else ([], False)
 

@@ -72,7 +72,7 @@ class Still(NamedTuple):
 Remarks = defaultdict[str, list[str]]  # what is to be said, and of which things
 
 
-def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+def read(path: Path, video: LabelledVideo) -> LabelFile | None:
     """Each annotation is an animal. The images are stills, unless CVAT has named them as a video's frames."""
     documents = {file: about for file in json_files(path) if (about := _document(file)) is not None}
     if not documents:
@@ -90,7 +90,9 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     if unlabelled and not frames:
         names = [PureWindowsPath(image).name for image in sorted(unlabelled)]
         remarks["without the images that have no keypoints"] = names
-    if turned := orientations_of({still.path: Path(still.path) for still in stills}):
+    if not video.is_upload and (
+        turned := orientations_of({still.path: Path(still.path) for still in stills})
+    ):
         remarks[TURNED] = [Path(image).name for image in turned]
 
     individuals = _individuals(stills, remarks)

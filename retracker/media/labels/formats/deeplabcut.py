@@ -37,6 +37,7 @@ from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
+    NO_VIDEO,
     UNSCORED,
     Export,
     Label,
@@ -71,7 +72,7 @@ ROUNDED_PX = 1.0  # by which a spreadsheet may move a label when it saves fewer 
 MAX_ROWS = 10**8  # of predictions: more than a month of video
 
 
-def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+def read(path: Path, video: LabelledVideo) -> LabelFile | None:
     """A project, a part of one, or an .h5."""
     if tables := project_tables(path):
         return _project(path, tables)
@@ -85,7 +86,7 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         return None
     text = path.with_suffix(".csv")
     table = text if text != path and text.is_file() else path
-    file = _project(table, [table]) if project_tables(table) else read_table(table)
+    file = _project(table, [table]) if project_tables(table) else read_table(table, video)
     return (
         file
         if table == path
@@ -343,13 +344,13 @@ def _folder_names(video: StoredVideo) -> tuple[str, str]:
 # Tables.
 
 
-def read_table(table: Path) -> LabelFile:
+def read_table(table: Path, video: LabelledVideo = NO_VIDEO) -> LabelFile:
     """All that one .h5 or .csv holds, whatever its project says. Raises ValueError if it is damaged."""
     if hdf5_names(table):
-        return _table(_sheet_of_hdf(table), LabelledVideo(None))._replace(lines={})
+        return _table(_sheet_of_hdf(table), video)._replace(lines={})
     if (found := open_sheet(table, table_reader)) is None:
         raise ValueError(f"{table}: expected DeepLabCut's rows scorer, bodyparts and coords")
-    return _table(found[0], LabelledVideo(None))
+    return _table(found[0], video)
 
 
 def _sheet_of_hdf(path: Path) -> Sheet:
@@ -368,7 +369,7 @@ def _sheet_of_hdf(path: Path) -> Sheet:
     return Sheet(path, io.StringIO(text.getvalue(), newline="").readlines(), ",", len(columns[0]))
 
 
-def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+def _table(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
     columns = _columns(sheet)
     individuals = tuple(dict.fromkeys(individual for individual, _ in columns))
@@ -382,7 +383,8 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
     lines = {row[0].image: line for line, row in reversed(rows.items())}
     labels, twice = _each_image_once(rows.values())
-    orientations = orientations_of({image: Path(image) for image in lines if os.path.isabs(image)})
+    files = {image: Path(image) for image in lines if os.path.isabs(image) and not video.is_upload}
+    orientations = orientations_of(files)
     remark = _joined(twice, remark_on_turning(orientations), _on_empty_likelihoods(sheet, labels))
     return LabelFile(PROGRAM, upright(labels, orientations), remark, individuals, lines=lines)
 

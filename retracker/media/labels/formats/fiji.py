@@ -135,7 +135,7 @@ def _photographs(sheet: Sheet, rows: list[Row], title: int | None, video: Labell
     folder = video.path or Path(sheet.path).parent
     images = [folder.absolute() / row.text(title).partition(":")[0] for row in rows]
     each = set(images)
-    if all(stem_of(image.name) in video.frame_of_image for image in each):
+    if video.is_upload or all(stem_of(image.name) in video.frame_of_image for image in each):
         return []
     if video.path is None and any(LabelledVideo(image).is_tiff for image in each):  # each is read as a video
         return []

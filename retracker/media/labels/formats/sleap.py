@@ -47,7 +47,7 @@ ONLY_TRACK = "animal"  # of predictions that have no individuals
 ONE_VIDEO = "all in one video, as the table names none (if its project has several, give the .slp)"
 
 
-def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+def read(path: Path, video: LabelledVideo) -> LabelFile | None:
     names = hdf5_names(path)
     if not names & {"videos_json", "node_names"}:
         return None
@@ -68,7 +68,9 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
     file = LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), empty_frames=empty_frames)
-    return file._replace(remark=_on_shortened(stored)) if is_project else file._replace(on_placed=UNSCORED)
+    if not is_project:
+        return file._replace(on_placed=UNSCORED)
+    return file if video.is_upload else file._replace(remark=_on_shortened(stored))
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:

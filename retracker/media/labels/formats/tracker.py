@@ -1,16 +1,16 @@
 """Tracker, of Open Source Physics: its projects (.trk, .trz), and the tables that it exports."""
 
-import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path, PureWindowsPath
+from pathlib import Path
 from xml.etree import ElementTree
 
 import av
 
 from retracker.media.folders import is_picture
 from retracker.media.labels.containers import XML, ZIP, members_of, starts_with
+from retracker.media.labels.nearby import videos_near
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -22,6 +22,7 @@ from retracker.media.labels.records import (
     listed,
     other_length,
 )
+from retracker.media.labels.resolving import Wanted, resolve
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.resizing import Size
 from retracker.media.sources import VideoFile
@@ -105,10 +106,12 @@ def _panel(path: Path, content: bytes) -> ElementTree.Element:
 
 
 def _own_video(path: Path, stored: str, given: LabelledVideo) -> LabelledVideo:
-    """Find a project's video where that says or beside it, unless the given one has its name."""
-    places = (path.parent / name for name in (stored, PureWindowsPath(stored).name))
-    own = LabelledVideo(next(filter(os.path.isfile, places), None))
-    return given if own.stem in ("", given.stem) or is_picture(Path(stored)) else own
+    """Find a project's video where that says or near it, unless the given one has its name."""
+    wanted = Wanted(StoredVideo.at(stored), path)
+    if not stored or given.is_upload or wanted.is_namesake(given) or is_picture(Path(stored)):
+        return given
+    match = resolve(wanted, videos_near(wanted))
+    return match.video if match.evidence else given
 
 
 def _turned_back(labels: list[Label], size: Size, degrees: int) -> tuple[list[Label], Size]:
