@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import numpy as np
+from jaxtyping import Bool, Complex
 from torch import nn
 
 from retracker.demo.points import Anchor, Point
@@ -12,8 +13,9 @@ from retracker.detection.body import Size, as_complex, as_xy
 from retracker.detection.detector import LEAST
 from retracker.detection.keyframes import Offers, corrected, credible, offers
 from retracker.detection.spreading import REACH, spread
+from retracker.media.agreement import same_place_px
 from retracker.media.sources import VideoFile
-from retracker.results.review import APPROVED, DISMISSED
+from retracker.results.review import APPROVED, DISMISSED, UNSURE
 from retracker.tracking.reading import Excerpt
 
 UNKNOWN = np.nan, np.nan  # as after a restart: the label may then have corrected any error
@@ -87,4 +89,26 @@ def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Siz
     near["tracks"][changes] = as_xy(positions)[changes]
     near["confidence"][changes] = APPROVED
     near["visible"][changes] = True
+
+    before = as_complex(point.track["tracks"])
+    before[t] = complex(*point.replaced.get(t, UNKNOWN))
+    is_refuted = _continues_error(before, as_complex(track["tracks"]), size)
+    is_refuted &= track["visible"] & (track["confidence"] != np.float32(APPROVED))
+    is_refuted[answered] = False
+    track["confidence"][is_refuted] = track["confidence"][is_refuted].clip(max=UNSURE / 2)
     return replace(point, track=track)
+
+
+def _continues_error(
+    before: Complex[np.ndarray, " T"], after: Complex[np.ndarray, " T"], size: Size
+) -> Bool[np.ndarray, " T"]:
+    """Mark the positions next to a corrected one that lie where it was, rather than where it is.
+
+    The list takes no step from a corrected position for a jump, so it would miss the rest of the error.
+    """
+    shift = abs(after - before)
+    continues = np.zeros(len(before), bool)
+    for own, neighbour in ((np.s_[1:], np.s_[:-1]), (np.s_[:-1], np.s_[1:])):
+        is_left_behind = abs(after[own] - before[neighbour]) < shift[neighbour] / 2
+        continues[own] |= is_left_behind & (shift[neighbour] > same_place_px(size))
+    return continues

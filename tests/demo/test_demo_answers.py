@@ -234,6 +234,21 @@ def test_a_small_correction_reaches_only_the_sure_frames_with_its_error(opened, 
     assert has_moved[18:23, 0].tolist() == [True, True, True, False, False]
 
 
+@pytest.mark.parametrize(
+    ("wrong", "shift", "num_questions"),
+    [(np.s_[:], 20, 2), (np.s_[20:], 20, 1), (np.s_[19:22], 20, 0), (np.s_[:], 2, 0)],
+)
+def test_a_sure_error_is_asked_about_where_it_outlasts_its_correction(
+    opened, result, tracker, wrong, shift, num_questions
+):
+    result.confidence[:] = 0.95
+    result.tracks[wrong, 0, 0] += shift
+    session = opened(result)
+    session.correct(1, 20, PLACES[0])
+    spread_next(session, tracker)
+    assert len(asked(session)) == num_questions
+
+
 @pytest.fixture
 def astray(opened, result):
     """Ann's nose is in the wrong place while it is unsure, and has been corrected in frame 20."""
