@@ -554,6 +554,15 @@ def test_a_question_is_zoomed_to_its_animal(page):
 
 
 @pytest.mark.usefixtures("questioned")
+@pytest.mark.parametrize("place", [(50, 40), (50, 55)], ids=["circled", "not circled"])
+def test_a_click_on_another_part_answers_the_question(page, place):
+    press(page, "0")
+    page.mouse.click(*on_screen(page, *place))
+    wait(page, "#task:not(:has-text('nose belongs'))", "#review[aria-busy=false]", "#undo:enabled")
+    np.testing.assert_allclose(on_server(page)[0]["anchors"], [[1, *place]], atol=0.3)
+
+
+@pytest.mark.usefixtures("questioned")
 def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
     page.route("**/spread", lambda route: route.fulfill(json={}))
     page.click("#stage")

@@ -16,7 +16,7 @@ export class Stage {
   constructor(canvas, on) {
     this.canvas = canvas;
     this.on = on;
-    this.look = { points: [], t: 0, selected: null, trail: 20, hidden: true, locked: false };
+    this.look = { points: [], t: 0, selected: null, asked: null, trail: 20, hidden: true, locked: false };
     this.size = { width: 1, height: 1 };
     this.aspect = 1;
     this.room = { width: canvas.clientWidth, height: canvas.clientHeight }; // px of the screen
@@ -141,9 +141,9 @@ export class Stage {
     this.canvas.setPointerCapture(event.pointerId);
     const at = { x: event.offsetX, y: event.offsetY };
     const point = event.button === 0 && !event.shiftKey && !this.look.placing ? this.pointAt(at, this.grip) : null;
-    const isAnswer = point !== null && point.id === this.look.asked; // a click beside it moves it
-    this.press = { start: at, at, point, isAnswer, moved: false, button: event.button, shift: event.shiftKey, t: this.look.t };
-    if (point && !this.look.labelling) this.on.select(point.id);
+    const isAsking = this.look.labelling || this.look.asked !== null; // then a click answers, whatever lies there
+    this.press = { start: at, at, point, isAsking, moved: false, button: event.button, shift: event.shiftKey, t: this.look.t };
+    if (point && !isAsking) this.on.select(point.id);
   }
 
   move(event) {
@@ -187,7 +187,7 @@ export class Stage {
     this.release();
     if (dragged) {
       this.on.correct(press.point.id, dragged, press.t);
-    } else if (!press.moved && press.button === 0 && (!press.point || press.isAnswer || this.look.labelling)) {
+    } else if (!press.moved && press.button === 0 && (!press.point || press.isAsking)) {
       const at = { x: event.offsetX, y: event.offsetY };
       const here = this.toVideo(at);
       if (this.look.placing || this.look.labelling) this.inside(here) && this.on.place(here, this.pointAt(at), press.t);
