@@ -647,6 +647,15 @@ def test_the_review_goes_on_to_the_next_video_and_back_with_backspace(page):
     assert on_server(page)[0]["occluded"] == []
 
 
+@pytest.mark.usefixtures("questioned")
+def test_taking_back_an_answer_does_not_skip_the_question_after_it(page):
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#review-count:text-is('1')")
+    press(page, "Backspace")
+    wait(page, '#stage[data-frame="1"]', "#review-count:text-is('2')")
+    assert page.locator("#stretches li.visited:has-text('tail')").count() == 0
+
+
 @pytest.mark.usefixtures("two_to_review")
 def test_a_video_keeps_its_row_while_it_is_reviewed(page):
     page.select_option("#video-order", "doubt")

@@ -110,6 +110,7 @@ export class Review {
     const concerned = stretch.other ? points.list : ids.map((id) => points.get(id));
     if (concerned.some((point) => !point || point.anchored(t) || point.occluded.has(t))) return;
     this.answered.pop();
+    if (this.current) this.visited.delete(keyOf(this.current)); // it was not skipped
     this.visit(stretch, open);
   }
 
