@@ -184,6 +184,16 @@ def test_tabs_share_their_points_and_another_video_leaves_them_there(page, addre
     wait_for_points(page, 2)
 
 
+def test_a_page_that_is_reloaded_after_a_restart_reports_no_error(page, address, errors):
+    hello = page.request.get(f"{address}api/hello").json() | {"session": page.url.split("#")[1]}
+    page.route("**/api/hello", lambda route: route.fulfill(json=hello))
+    page.goto("about:blank")
+    page.goto(f"{address}#of-the-earlier-server")
+    wait(page, '#stage[data-frame="0"]')
+    assert page.inner_text("#toast") == ""
+    errors.clear()  # the browser logs the 404
+
+
 def test_after_files_that_are_refused_a_shorter_video_opens_and_can_be_zoomed(page, errors, tmp_path):
     go(page, 5)
     for name, size, words in (("a.mov", 9, ": is no video"), ("b.mp4", 2**20 + 1, " is larger than 1 MB")):

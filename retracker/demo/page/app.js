@@ -732,9 +732,9 @@ async function start() {
   history.replaceState(null, "", location.pathname);
 }
 
-// A video that is gone is reported only if the address names it.
+// A video that is gone is reported if the address names it, unless the page begins with another, as after a restart.
 function gone(error) {
-  if (error.status !== 404 || location.hash) complain(error);
+  if (error.status !== 404 || clip || (location.hash && !welcome.hello.session)) complain(error);
   history.replaceState(null, "", location.pathname);
   return false;
 }
