@@ -724,3 +724,16 @@ def test_a_plot_leaves_room_for_the_video_in_a_low_window(page):
     page.select_option("#quantity", "y")
     page.select_option("#fit", "parabola")
     assert page.locator("#stage").bounding_box()["height"] >= 300
+
+
+def test_no_hint_covers_the_frame_while_a_zone_is_drawn_beside_a_plot(page):
+    page.set_viewport_size({"width": 1366, "height": 680})
+    page.click("#step-measure")
+    page.select_option("#quantity", "y")
+    page.check("#plot-large")
+    page.click("#zone")
+    for corner in [(20, 20), (100, 20), (100, 80)]:
+        page.mouse.click(*on_screen(page, *corner))
+    wait(page, "#task:has-text('press Enter')")
+    hint = page.locator("#task").bounding_box()
+    assert hint["y"] + hint["height"] <= on_screen(page, 0, 0)[1]

@@ -37,7 +37,7 @@ export class Zones {
     if (!this.placing) return "";
     if (this.edited && !this.clicks.length) return "Rename the zone, or click to draw it anew";
     if (!this.isCircle)
-      return `Click the zone's corners in turn${this.isWhole ? ", type its name, and press Enter" : ""}`;
+      return this.isWhole ? "Click more corners, or type a name and press Enter" : "Click the zone's corners in turn";
     return ["Click the circle's centre", "Click a place on its edge", "Type its name, and press Enter"][
       this.clicks.length
     ];
