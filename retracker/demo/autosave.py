@@ -1,7 +1,6 @@
 """Keeping the work on a folder in its project file, and copies of what that file would lose."""
 
 import functools
-import glob
 import json
 import logging
 import os
@@ -172,12 +171,6 @@ def claimed(project: Path) -> Iterator[None]:
         except OSError as error:
             log.warning("%s cannot be written (%s): use Save project", project, error.strerror)
         yield
-
-
-def copies_of(project: Path) -> list[Path]:
-    """Those that were kept of it, the latest first."""
-    pattern = f"{glob.escape(project.stem)}-{'[0-9]' * 8}-{'[0-9]' * 6}{project.suffix}"
-    return sorted(project.parent.glob(pattern), reverse=True)
 
 
 def _copy(project: Path) -> Path:

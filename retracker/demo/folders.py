@@ -6,13 +6,13 @@ from datetime import datetime
 from pathlib import Path
 from tempfile import mkdtemp
 
-from retracker.demo.autosave import Autosave, copies_of
+from retracker.demo.autosave import Autosave
 from retracker.demo.clips import ListedVideo
 from retracker.demo.descriptions import UNREADABLE
 from retracker.demo.importing import contents_of, import_labels
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR, Project
-from retracker.demo.saved_study import name_in, results_folder
+from retracker.demo.saved_study import copies_of, name_in, results_folder
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
 from retracker.demo.store import rename_points

@@ -1,7 +1,9 @@
 """A study as the browser app has saved it, for the commands. They write its results, never its project."""
 
+import glob
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
@@ -72,8 +74,9 @@ def study_videos(folder: Path) -> list[StudyVideo]:
         except ValueError as error:
             failures[video] = str(error).removeprefix(f"{video.name}: ")
     results.scan()
+    about = _descriptions(study, names) if study else {}
     return [
-        StudyVideo.of(name, video, study.about(video) if study else None, results, failures.get(video, ""))
+        StudyVideo.of(name, video, about.get(video), results, failures.get(video, ""))
         for video, name in names.items()
     ]
 
@@ -98,6 +101,12 @@ def study_at(out: Path) -> "SavedStudy | None":
 def results_folder(project: Path) -> Path:
     """Where the tracks and the detector of a project file are kept."""
     return project.absolute().with_name(TRACKS if project.name == PROJECT else f"{project.stem}_{TRACKS}")
+
+
+def copies_of(project: Path) -> list[Path]:
+    """List the dated copies that the app has kept of a project file, the latest first."""
+    pattern = f"{glob.escape(project.stem)}-{'[0-9]' * 8}-{'[0-9]' * 6}{project.suffix}"
+    return sorted(project.parent.glob(pattern), reverse=True)
 
 
 def name_in(source: Path, video: Path) -> Path:
@@ -191,6 +200,17 @@ def _read(path: Path, _version: tuple[Stamp, int]) -> SavedStudy | None:
         return SavedStudy(path, project) if project.study else None
     except UNREADABLE as error:
         raise ValueError(f"{path}: is damaged") from error
+
+
+def _descriptions(study: SavedStudy, videos: Iterable[Path]) -> dict[Path, About | None]:
+    """Describe videos as the app's next start will: one that was closed or missing is in a copy."""
+    about = {video: study.about(video) for video in videos}
+    for path in copies_of(study.project):
+        if lacking := [video for video in about if about[video] is None]:
+            with suppress(*UNREADABLE):  # a damaged copy does not cost the table
+                copy = SavedStudy(path, Project(path, str(path)))
+                about |= {video: copy.about(video) for video in lacking}
+    return about
 
 
 def _video_names(source: Path, study: SavedStudy | None, results: ResultFolder) -> dict[Path, str]:

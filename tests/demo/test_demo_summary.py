@@ -68,6 +68,12 @@ def test_the_app_and_the_command_write_the_same_tables(study, tmp_path):
     assert study.client.get(table["positions"]).content == (tmp_path / "mice_positions.csv").read_bytes()
 
 
+def test_the_command_measures_a_closed_video_with_its_setup(study, tmp_path):
+    before = study.table()["csv"]
+    study.ask(0, "DELETE", "?discard=1")
+    assert retracker.summarise(tmp_path / "mice").text == before
+
+
 def test_units_that_differ_never_share_a_column(study):
     assert (study.column("distance_cm"), study.column("distance_px")) == (["10", ""], ["", "20"])
 
