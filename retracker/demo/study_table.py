@@ -151,15 +151,28 @@ class StudyTable:
         if not self._rows:
             raise ValueError(f"cannot measure {failures[0]}" if failures else "there are no tracked videos")
         notes = [f"Left out {failure}." for failure in failures]
-        groups = list(self._names_by_setup.values())
+        groups = self._names_by_setup
         if len(groups) > 1:
-            setups = listed(f"setup {n} for {_counted(names)}" for n, names in enumerate(groups, 1))
+            setups = listed(
+                f"setup {n}{self._lacks(setup)} for {_counted(names)}"
+                for n, (setup, names) in enumerate(groups.items(), 1)
+            )
             notes.append(f"The videos differ in their setup: {setups}.")
 
         headings = [heading for row in self._rows for heading in row if heading != "setup"]
         empty: Row = dict.fromkeys(headings, nan)
         rows = [empty | row for row in self._rows]
         return Summary(rows=rows, notes=notes, _videos=self._videos, _setup=self._setup)
+
+    def _lacks(self, setup: Setup) -> str:
+        """Say what other videos have and this setup has not, since that leaves cells of its rows empty."""
+        lacking = [what for other in self._names_by_setup for what in _parts_of(other) - _parts_of(setup)]
+        return f" (no {' and no '.join(sorted(set(lacking)))})" if lacking else ""
+
+
+def _parts_of(setup: Setup) -> set[str]:
+    has = {"scale": setup.scale is not None and setup.scale.unit != "px", "zones": bool(setup.zones)}
+    return {what for what in has if has[what]}
 
 
 def _videos_in(folder: Path) -> list[tuple[str, Video]]:

@@ -84,6 +84,11 @@ def test_the_notes_name_an_untracked_video_and_one_with_another_setup(study):
     assert "b/day.mp4" in setups
 
 
+def test_the_notes_say_what_a_video_that_was_not_set_up_lacks(study):
+    setups = study.table()["notes"][-1]
+    assert setups.endswith("setup 1 for a/day.mp4, setup 2 (no scale and no zones) for b/day.mp4.")
+
+
 def test_the_whole_setup_replaces_that_of_other_videos(study):
     study.ask(1, "PUT", "/measuring", axes={"origin": [5, 6], "tilt": 0, "flip_y": True})
     study.ask(0, "POST", "/camera", apply=True, whole=True)
