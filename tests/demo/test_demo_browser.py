@@ -626,6 +626,16 @@ def test_the_last_questions_do_not_wait_for_a_correction_to_spread(page):
     wait(page, "#task:has-text('nose belongs')", "#track:has-text('Spreading')")
 
 
+@pytest.mark.usefixtures("questioned")
+def test_the_review_is_not_called_finished_while_a_correction_spreads(page):
+    page.route("**/spread", lambda route: route.fulfill(json={}))
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#task:has-text('tail belongs')")
+    page.click("#stage")
+    wait(page, "#toast:not(:empty)")
+    assert "still spreading" in page.inner_text("#toast")
+
+
 @pytest.fixture
 def two_to_review(page, clip, tmp_path):
     """Each video has one question. The first is asked in cut.mp4, which is the more doubtful."""

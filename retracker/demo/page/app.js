@@ -131,6 +131,7 @@ const videos = new Videos({ visit: (key, t) => turnTo(key, t).catch(complain), c
 const tour = new Tour(review, videos, {
   renew: () => Promise.all(answers.edits).then(() => review.renew(work.revision, points)),
   open: visit,
+  isSpreading: () => points.areSpreading,
   toast,
 });
 const labelling = new Labelling(videos, { change, visit: turnTo, catchUp, toast, render: () => render() });

@@ -7,7 +7,7 @@ import { isBusy } from "./filter.js";
 const questionsOf = (session) => call("GET", `api/sessions/${session}/review`).catch(() => ({ stretches: [] }));
 
 export class Tour {
-  // Callbacks in `on`: renew() brings the open video's questions up to date; open(session, t); toast(text)
+  // Callbacks in `on`: renew() brings the open video's questions up to date; open(session, t); isSpreading(); toast(text)
   constructor(review, videos, on) {
     this.review = review;
     this.videos = videos;
@@ -63,6 +63,7 @@ export class Tour {
 
   get lastWords() {
     const { list, shown, busy } = this.videos;
+    if (this.on.isSpreading()) return "Corrections are still spreading, and may bring further questions";
     if (list.length < 2) return "No question is left";
     if (shown.length < list.length) return "No question is left in the videos that the filter shows";
     return `No question is left in ${busy.length ? "the videos that are tracked so far" : "any tracked video"}`;
