@@ -184,6 +184,16 @@ def test_tabs_share_their_points_and_another_video_leaves_them_there(page, addre
     wait_for_points(page, 2)
 
 
+def test_a_page_that_is_reloaded_after_a_restart_reports_no_error(page, address, errors):
+    hello = page.request.get(f"{address}api/hello").json() | {"session": page.url.split("#")[1]}
+    page.route("**/api/hello", lambda route: route.fulfill(json=hello))
+    page.goto("about:blank")
+    page.goto(f"{address}#of-the-earlier-server")
+    wait(page, '#stage[data-frame="0"]')
+    assert page.inner_text("#toast") == ""
+    errors.clear()  # the browser logs the 404
+
+
 def test_after_files_that_are_refused_a_shorter_video_opens_and_can_be_zoomed(page, errors, tmp_path):
     go(page, 5)
     for name, size, words in (("a.mov", 9, ": is no video"), ("b.mp4", 2**20 + 1, " is larger than 1 MB")):
@@ -554,6 +564,15 @@ def test_a_question_is_zoomed_to_its_animal(page):
 
 
 @pytest.mark.usefixtures("questioned")
+@pytest.mark.parametrize("place", [(50, 40), (50, 55)], ids=["circled", "not circled"])
+def test_a_click_on_another_part_answers_the_question(page, place):
+    press(page, "0")
+    page.mouse.click(*on_screen(page, *place))
+    wait(page, "#task:not(:has-text('nose belongs'))", "#review[aria-busy=false]", "#undo:enabled")
+    np.testing.assert_allclose(on_server(page)[0]["anchors"], [[1, *place]], atol=0.3)
+
+
+@pytest.mark.usefixtures("questioned")
 def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
     page.route("**/spread", lambda route: route.fulfill(json={}))
     page.click("#stage")
@@ -607,6 +626,16 @@ def test_the_last_questions_do_not_wait_for_a_correction_to_spread(page):
     wait(page, "#task:has-text('nose belongs')", "#track:has-text('Spreading')")
 
 
+@pytest.mark.usefixtures("questioned")
+def test_the_review_is_not_called_finished_while_a_correction_spreads(page):
+    page.route("**/spread", lambda route: route.fulfill(json={}))
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#task:has-text('tail belongs')")
+    page.click("#stage")
+    wait(page, "#toast:not(:empty)")
+    assert "still spreading" in page.inner_text("#toast")
+
+
 @pytest.fixture
 def two_to_review(page, clip, tmp_path):
     """Each video has one question. The first is asked in cut.mp4, which is the more doubtful."""
@@ -636,6 +665,15 @@ def test_the_review_goes_on_to_the_next_video_and_back_with_backspace(page):
     press(page, "Backspace")
     wait(page, "#clip-name:text-is('cut.mp4')", '#stage[data-frame="4"]', "#task:has-text('nose belongs')")
     assert on_server(page)[0]["occluded"] == []
+
+
+@pytest.mark.usefixtures("questioned")
+def test_taking_back_an_answer_does_not_skip_the_question_after_it(page):
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#review-count:text-is('1')")
+    press(page, "Backspace")
+    wait(page, '#stage[data-frame="1"]', "#review-count:text-is('2')")
+    assert page.locator("#stretches li.visited:has-text('tail')").count() == 0
 
 
 @pytest.mark.usefixtures("two_to_review")
@@ -696,3 +734,16 @@ def test_a_plot_leaves_room_for_the_video_in_a_low_window(page):
     page.select_option("#quantity", "y")
     page.select_option("#fit", "parabola")
     assert page.locator("#stage").bounding_box()["height"] >= 300
+
+
+def test_no_hint_covers_the_frame_while_a_zone_is_drawn_beside_a_plot(page):
+    page.set_viewport_size({"width": 1366, "height": 680})
+    page.click("#step-measure")
+    page.select_option("#quantity", "y")
+    page.check("#plot-large")
+    page.click("#zone")
+    for corner in [(20, 20), (100, 20), (100, 80)]:
+        page.mouse.click(*on_screen(page, *corner))
+    wait(page, "#task:has-text('press Enter')")
+    hint = page.locator("#task").bounding_box()
+    assert hint["y"] + hint["height"] <= on_screen(page, 0, 0)[1]

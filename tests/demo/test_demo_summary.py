@@ -68,6 +68,12 @@ def test_the_app_and_the_command_write_the_same_tables(study, tmp_path):
     assert study.client.get(table["positions"]).content == (tmp_path / "mice_positions.csv").read_bytes()
 
 
+def test_the_command_measures_a_closed_video_with_its_setup(study, tmp_path):
+    before = study.table()["csv"]
+    study.ask(0, "DELETE", "?discard=1")
+    assert retracker.summarise(tmp_path / "mice").text == before
+
+
 def test_units_that_differ_never_share_a_column(study):
     assert (study.column("distance_cm"), study.column("distance_px")) == (["10", ""], ["", "20"])
 
@@ -76,6 +82,11 @@ def test_the_notes_name_an_untracked_video_and_one_with_another_setup(study):
     left_out, setups = study.table()["notes"]
     assert "c/day.mp4" in left_out
     assert "b/day.mp4" in setups
+
+
+def test_the_notes_say_what_a_video_that_was_not_set_up_lacks(study):
+    setups = study.table()["notes"][-1]
+    assert setups.endswith("setup 1 for a/day.mp4, setup 2 (no scale and no zones) for b/day.mp4.")
 
 
 def test_the_whole_setup_replaces_that_of_other_videos(study):
