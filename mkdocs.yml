@@ -60,5 +60,5 @@ nav:
       - matching.md
   - Train: [dinov2.md, training.md, data.md, cluster.md, evaluation.md, self_training.md]
   - Understand: [method.md, architecture.md, extending.md, maintaining.md, model_card.md]
-  - Reference: [commands.md, api.md, settings.md, formats.md, references.md]
+  - Reference: [commands.md, api.md, settings.md, formats.md, label_files.md, references.md]
   - Project: [contributing.md, scripts.md, changelog.md]
