@@ -13,10 +13,10 @@ from retracker.media.folders import pictures_named
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
 from retracker.media.labels.nearby import other_namesake, videos_named, videos_near
-from retracker.media.labels.pairings import PAIR_THEM
+from retracker.media.labels.pairings import PAIR_THEM, PAIRINGS
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
-from retracker.media.labels.resolving import Evidence, Wanted, resolve
+from retracker.media.labels.resolving import Evidence, Fit, Wanted, resolve
 from retracker.media.labels.tracked_video import tracked_files, tracked_video
 from retracker.media.labels.videos import (
     entries_of,
@@ -60,7 +60,14 @@ def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
     if is_project(path):
         return _of_study(path, videos)
     if len(videos) == 1:
-        if not is_live(videos[0].where) and (other := other_namesake(path, _labelled(videos[0]))):
+        stated = _table(path).stated
+        if stated is not None and stated.resolve() != _labelled(videos[0]).place:
+            raise ValueError(f"{path}: is paired with {stated} in {PAIRINGS}, not with {videos[0].where}")
+        if (
+            stated is None
+            and not is_live(videos[0].where)
+            and (other := other_namesake(path, _labelled(videos[0])))
+        ):
             say(f"{path} is named after {other.path}, but is given for {videos[0].where}")
         return list(videos)
     named = _named_like(path, videos)
@@ -105,9 +112,9 @@ def _of_result(path: Path, videos: Sequence[Video]) -> list[Video]:
         say(f"{path}: does not say which video it is of, and is taken to be of {_listed([video])}")
         return [video]
 
-    nearby = (
-        [] if any(map(wanted.is_namesake, by_file)) else videos_near(wanted, Path(videos[0].where).parent)
-    )
+    nearby = videos_near(wanted, Path(videos[0].where).parent)
+    if any(map(wanted.is_namesake, by_file)):  # only a file that is proven overrules one that was given
+        nearby = [file for file in nearby if wanted.fit(file) is Fit.SAME]
     match = resolve(wanted, [*by_file, *map(LabelledVideo, tracked_files(path)), *nearby])
     is_sure = match.evidence > Evidence.ONLY or stands_alone(match.video, wanted.stored.name)
     if match.video in by_file and is_sure:
@@ -192,9 +199,14 @@ def _named_like(path: Path, videos: Sequence[Video]) -> Video | None:
     by_file = {_labelled(video): video for video in videos}
     name = folded(path.stem)
     named = [file for file, video in by_file.items() if name in map(folded, possible_names(video.where))]
-    wanted = Wanted(StoredVideo.at(path.name), path)
-    candidates = [*named, *videos_named(path.stem, path.parent), *(by_file if wanted.stated else ())]
-    return by_file.get(resolve(wanted, candidates).video)
+    wanted = _table(path)
+    beside = [] if any(map(wanted.is_at_its_path, named)) else videos_named(path.stem, path.parent)
+    return by_file.get(resolve(wanted, by_file if wanted.stated else [*named, *beside]).video)
+
+
+def _table(path: Path) -> Wanted:
+    """Describe the video of a table, which has only the table's name."""
+    return Wanted(StoredVideo.at(path.name), path)
 
 
 def _refuse_nameless(path: Path, videos: Sequence[Video]) -> NoReturn:

@@ -10,7 +10,8 @@ from retracker.commands.shell import say
 from retracker.detection.detector import read_detector
 from retracker.detection.proposals import propose_among
 from retracker.detection.proposed_frames import write_frames
-from retracker.media.labels.formats.deeplabcut import LABELED_DATA, write_configuration
+from retracker.media.labels.deeplabcut_config import write_configuration
+from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE
 

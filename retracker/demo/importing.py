@@ -26,6 +26,7 @@ from retracker.media.labels.formats.project import UPLOADS, project_file
 from retracker.media.labels.images import frame_in
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.nearby import find_image, image_file, is_packaged, videos_near
+from retracker.media.labels.pairings import PAIR_THEM
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, StoredVideo, listed
@@ -173,7 +174,10 @@ def _on_missing(videos: list[str], images: list[Label]) -> list[str]:
         "are left out": [name for name in videos if name not in with_images],
         "are learnt from their labelled images": [name for name in videos if name in with_images],
     }
-    return [f"videos that were not found {fate}: {listed(names)}" for fate, names in fates.items() if names]
+    remarks = [
+        f"videos that were not found {fate}: {listed(names)}" for fate, names in fates.items() if names
+    ]
+    return [f"{remark}; to open them, {PAIR_THEM}" for remark in remarks]
 
 
 def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:

@@ -4,7 +4,7 @@ import json
 from math import isnan
 
 import pytest
-from label_projects import HEIGHT, NUM_FRAMES, WIDTH, centre, film
+from label_projects import HEIGHT, NUM_FRAMES, WIDTH, centre, deeplabcut, film
 
 from retracker import read_labels
 from retracker.detection.labels.reading import read_labelled_frames
@@ -162,3 +162,16 @@ def test_frames_that_are_taken_from_their_video_need_no_remark(labelled_video):
 def test_an_export_without_images_asks_for_its_video(tmp_path):
     with pytest.raises(ValueError, match="do not say which video"):
         read_labelled_frames([export(tmp_path, [shape(1)])])
+
+
+def test_exported_frames_are_no_queries_in_another_recording(tmp_path):
+    export_images(tmp_path, film(tmp_path / "day1.mp4"))
+    with pytest.raises(ValueError, match="are not the frames of"):
+        read_labels(export(tmp_path, [shape(1)]), film(tmp_path / "day2.mp4", row=36))
+
+
+def test_exported_frames_do_not_go_to_the_video_of_an_earlier_project(tmp_path):
+    deeplabcut(tmp_path / "project", "a", row=36)
+    export_images(tmp_path, film(tmp_path / "elsewhere/day1.mp4"))
+    read = read_labelled_frames([tmp_path / "project", export(tmp_path, [shape(1)])])
+    assert read.frames[-1].video is None and not any(doubt.source for doubt in read.doubts)

@@ -10,8 +10,8 @@ from retracker import StoredVideo, read_labels
 from retracker.demo.importing import contents_of
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.extracted_frames import write_portable_configuration
+from retracker.media.labels.deeplabcut_config import read_configuration, write_configuration
 from retracker.media.labels.formats import read_label_file
-from retracker.media.labels.formats.deeplabcut import read_configuration, write_configuration
 from retracker.media.labels.records import NO_VIDEO
 
 ROWS = {"top": 12, "side": 36}  # in which each camera sees the animal

@@ -26,7 +26,8 @@ from retracker.detection.labels import reading as learning_labels
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.learning import digest_of
 from retracker.media.labels import formats
-from retracker.media.labels.formats.deeplabcut import write, write_configuration
+from retracker.media.labels.deeplabcut_config import write_configuration
+from retracker.media.labels.formats.deeplabcut import write
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.reading import read_queries
 

@@ -26,6 +26,7 @@ from retracker.demo.project import Project, write_project
 from retracker.demo.review import open_labels, open_tracks, read_upload
 from retracker.demo.session import Session, open_clip
 from retracker.detection.labels.reading import read_labelled_frames
+from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats import deeplabcut, sleap
 from retracker.media.labels.individuals import part_of, point_name
 from retracker.media.labels.reading import read_queries
@@ -90,7 +91,7 @@ def as_deeplabcut(labels, video, folder, ending=".csv"):
         list(dict.fromkeys(names))
         for names in zip(*((one.individual, one.part) for one in labels), strict=True)
     )
-    deeplabcut.write_configuration(folder, [StoredVideo.at(str(video), (HEIGHT, WIDTH))], animals, parts)
+    write_configuration(folder, [StoredVideo.at(str(video), (HEIGHT, WIDTH))], animals, parts)
     return folder
 
 

@@ -201,7 +201,7 @@ def test_an_image_that_its_folder_lacks_is_not_replaced_by_its_neighbour(tmp_pat
 
 
 def test_a_table_that_is_named_after_another_video_is_not_taken_in_silence(tmp_path):
-    film(tmp_path / "day1.mp4")
+    film(tmp_path / "day1.mp4", row=36)
     read = read_labelled_frames([table(tmp_path / "day1.csv")], film(tmp_path / "day2.mp4"))
     assert read.doubts[0].kind == GUESSED
 
@@ -235,3 +235,10 @@ def test_the_columns_of_a_table_that_are_not_read_are_named(tmp_path):
 def test_a_column_frame_is_not_said_to_be_unread(tmp_path):
     (tmp_path / "day1.csv").write_text("frame,x,y,name\n1,5,6,nose\n")
     assert not read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day1.mp4")).remarks
+
+
+def test_the_copy_that_is_given_for_the_only_source_is_taken_without_a_remark(tmp_path, raw):
+    video = film(tmp_path / "day1.mp4")
+    copy = shutil.copy(video, raw / "day1.mov")
+    read = read_labelled_frames([project_of(tmp_path, video)], copy)
+    assert videos_of(read) == [copy] and "day1" not in " ".join(read.remarks)

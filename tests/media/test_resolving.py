@@ -16,7 +16,7 @@ from retracker.demo.review import read_upload
 from retracker.demo.session import open_clip
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.doubts import Kind, sentences
-from retracker.media.labels.pairings import PAIRINGS, stated_file
+from retracker.media.labels.pairings import PAIRINGS, pairing_of
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.labels.resolving import Evidence, Fit, Wanted, resolve, resolve_all
 
@@ -101,13 +101,13 @@ def test_contents_are_read_only_of_the_file_whose_path_fits_best():
 def test_a_pairing_names_a_path_its_end_or_one_of_its_folders(rows):
     candidates("disk/ann/top.avi", "other.mp4")
     pair(rows)
-    assert stated_file(r"D:\films\ann\top.avi", Path()).samefile("disk/ann/top.avi")
+    assert pairing_of(r"D:\films\ann\top.avi", Path()).file.samefile("disk/ann/top.avi")
 
 
 def test_a_pairing_of_a_namesake_is_not_used():
     candidates("other.mp4")
     pair("bob/top.avi,other.mp4")
-    assert stated_file("D:/ann/top.avi", Path()) is None
+    assert pairing_of("D:/ann/top.avi", Path()) is None
 
 
 @pytest.mark.parametrize(("rows", "line"), [("a,gone.mp4", 2), ("a,", 2), ("a,one.mp4\nA,other.mp4", 3)])
@@ -115,7 +115,20 @@ def test_a_wrong_pairing_is_refused_with_its_line(rows, line):
     candidates("one.mp4", "other.mp4")
     pair(rows)
     with pytest.raises(ValueError, match=f"{PAIRINGS}, line {line}"):
-        stated_file("a.mp4", Path())
+        pairing_of("a.mp4", Path())
+
+
+def test_a_row_that_fits_two_videos_is_refused():
+    files = candidates("a.mp4")
+    pair("top.mp4,a.mp4")
+    with pytest.raises(ValueError, match="line 2: fits both day1/top.mp4 and day2/top.mp4"):
+        resolve_all({wanted(f"day{n}/top.mp4"): files for n in (1, 2)})
+
+
+def test_one_folder_of_a_project_has_the_projects_pairings():
+    candidates("a.mp4", "labeled-data/top/img1.png")
+    pair("top,a.mp4")
+    assert pairing_of("top", Path("labeled-data/top")).file.samefile("a.mp4")
 
 
 def renamed_folder():
@@ -170,6 +183,43 @@ def test_a_table_can_be_paired_with_a_video():
     pair("clicks.csv,day1.mp4")
     assert read_labelled_frames(["clicks.csv"]).frames[0].video.samefile("day1.mp4")
     assert corrected_videos(Path("clicks.csv"), [Video(str(one)) for one in videos]) == {Video("day1.mp4")}
+
+
+def table(path):
+    Path(path).write_text("t,x,y,name\n1,5,5,nose\n")
+    return Path(path)
+
+
+def test_keyframes_that_are_paired_with_another_video_are_refused():
+    candidates("m1.mp4", "m2.mp4")
+    pair("clicks.csv,m1.mp4")
+    with pytest.raises(ValueError, match="is paired with"):
+        corrected_videos(table("clicks.csv"), [Video("m2.mp4")])
+
+
+def test_keyframes_beside_the_namesake_of_their_video_are_said_to_be(capsys):
+    candidates("day1/top.mp4", "day2/top.mp4")
+    corrected_videos(table("day1/top.csv"), [Video("day2/top.mp4")])
+    assert "is named after" in capsys.readouterr().out
+
+
+def test_keyframes_reach_a_folder_of_frames_beside_its_video():
+    candidates("m1.mp4", "m1/0.png", "m2/0.png")
+    assert corrected_videos(table("m1.csv"), [Video("m1"), Video("m2")]) == {Video("m1")}
+
+
+def test_a_table_that_begins_like_another_video_does_not_correct_an_earlier_source():
+    for name, row in (("day1.mp4", 12), ("day2.mp4", 30)):
+        film(Path(name), row)
+    with pytest.raises(ValueError, match=r"may be .*day1.mp4 or .*day2.mp4"):
+        read_labelled_frames([table("day1.csv"), table("day2_fixed.csv")])
+
+
+@pytest.mark.parametrize("names", [("m1", "m2"), ("v/day1/top", "v/day2/top")])
+def test_tables_that_are_named_like_their_videos_need_no_remark(names):
+    for n, name in enumerate(names):
+        film(Path("v", name.removeprefix("v/") + ".mp4"), 12 + 9 * n)
+    assert not read_labelled_frames([table(f"{name}.csv") for name in names], Path("v")).doubts
 
 
 def test_a_folder_of_labelled_images_can_be_paired():

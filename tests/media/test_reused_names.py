@@ -103,3 +103,10 @@ def test_a_video_in_place_gives_way_to_no_namesake_in_a_folder_that_another_vide
     other = film(tmp_path / "raw/a.mp4", 36)
     videos[1].rename(other.with_name("b.mp4"))
     assert read_labelled_frames([project], other.parent).frames[0].video == videos[0]
+
+
+def test_a_moved_result_corrects_no_namesake_while_its_video_is_near(tmp_path):
+    labels = result_of(film(tmp_path / "rig/day1/a.mp4"))
+    other = other_recording(tmp_path / "rig/day2/a.mp4")
+    with pytest.raises(ValueError, match=r"is a result of .*day1"):
+        corrected_videos(labels.rename(tmp_path / "rig" / labels.name), videos_named([str(other)]))

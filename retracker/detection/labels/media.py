@@ -33,7 +33,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.resolving import Evidence, Fit, Match, Wanted, resolve, resolve_all
 from retracker.media.labels.tracked_video import knows_its_images, tracked_files, tracked_video
-from retracker.media.labels.videos import placed_labels, wanted_video
+from retracker.media.labels.videos import is_other_recording, placed_labels, wanted_video
 from retracker.media.stills import Stills
 from retracker.media.track_files import is_npz
 
@@ -111,8 +111,7 @@ class SourceMedia:
                 labels = [label for labels in frames for label in placed_labels(labels)]
                 named[stored] = wanted_video(stored, labels, self.path)
             elif len(by_video) == 1 and not stored.is_stills:
-                videos[stored] = self.default
-                self._note({self._own: self._own_match})
+                videos[stored] = self._default_for([labels[0] for labels in frames])
         matches = self._named_videos(list(named.values()), may_be_renamed=len(by_video) == 1)
         videos |= {stored: self._or_stills(matches[wanted].video) for stored, wanted in named.items()}
         self._note_surprises(videos, file.program)
@@ -162,6 +161,14 @@ class SourceMedia:
         self.doubts += [self._on_missing(name) for name in names if name] or [NAMELESS.of()]
         return True
 
+    def _default_for(self, labels: Sequence[Label]) -> LabelledVideo:
+        """Give labels that name no video the default one, unless it was guessed and lacks their images."""
+        is_guessed = self._own_match.evidence is not Evidence.STATED
+        if is_guessed and is_other_recording(labels, self.default, self.path):
+            return NO_VIDEO
+        self._note({self._own: self._own_match})
+        return self.default
+
     def _own_video(self) -> Match:
         """Choose among the video that was given, the one that was tracked, and those of the source's name."""
         wanted, given = self._own, self._given
@@ -178,7 +185,10 @@ class SourceMedia:
         if nearby or below or self._tracked.name or wanted.stated:
             return self._resolved({wanted: nearby}, {wanted: below}, may_prefer=True)[wanted]
         others = [*self._earlier, *map(LabelledVideo, self.folder.video_files)]
-        match = resolve(wanted, others if given == NO_VIDEO else [given])
+        others = others if given == NO_VIDEO else [given]
+        match = resolve(
+            wanted, [*others, *filter(None, (other_namesake(self.path, one) for one in others[:1]))]
+        )
         return Match() if match.evidence and match.video.frames is None else match
 
     def _of_earlier_sources(self, wanted: Wanted) -> list[LabelledVideo]:
@@ -227,21 +237,26 @@ class SourceMedia:
         matches = resolve_all({wanted: [*nearby[wanted], *given[wanted]] for wanted in nearby})
         is_needed = any(match == Match() or self.folder.holds(match.video) for match in matches.values())
         is_file = self._given != NO_VIDEO and not self._given.is_images
-        if not (self._is_for_one and may_prefer and (is_file or not is_needed)):
-            return matches
-        for wanted, match in resolve_all(given).items():
-            former = matches[wanted]
-            if match.evidence and not former.evidence:
-                matches[wanted] = match._replace(others=former.others)
-            elif self._is_rival(former.video, match.video) and wanted.fit(match.video) >= wanted.fit(
-                former.video
-            ):
-                matches[wanted] = match._replace(others=(former.video,))
+        if self._is_for_one and may_prefer and (is_file or not is_needed):
+            for wanted, match in resolve_all(given).items():
+                matches[wanted] = self._overruled(wanted, matches[wanted], match)
         return matches
+
+    def _overruled(self, wanted: Wanted, former: Match, given: Match) -> Match:
+        """Prefer a file of --video, unless its contents fit worse, or it is a mere copy in that folder."""
+        if not given.evidence or given.video.place == former.video.place:
+            return former
+        if not former.evidence:
+            return given._replace(others=former.others)
+        if wanted.fit(given.video) < wanted.fit(former.video):
+            return former
+        if given.video is self._given:
+            return Match(given.video, Evidence.STATED)
+        return given._replace(others=(former.video,)) if self._is_rival(former.video, given.video) else former
 
     def _note(self, matches: Mapping[Wanted, Match]) -> None:
         """Say which files were guessed, and keep the candidates of those that are in doubt."""
-        taken = {match.video.place for match in matches.values()}
+        taken = {video.place for video in (*self._earlier, *(match.video for match in matches.values()))}
         for wanted, match in matches.items():
             if match.evidence not in (Evidence.NONE, Evidence.STATED):
                 free = (other for other in match.others if other.place not in taken)
@@ -251,15 +266,15 @@ class SourceMedia:
                 self._undecided[wanted.stored.title] = match.others
 
     def _on_choice(self, wanted: Wanted, match: Match, rival: LabelledVideo | None) -> Iterator[Doubt]:
-        """Name a file unless its contents prove it, or it lies where the labels say and has no rival."""
+        """Name a file unless its contents prove it, or it fits all that the labels say and has no rival."""
         stored, video = wanted.stored, match.video
         if stored.is_other_file(video.path):
             yield REPLACED.of(video.title)
-        is_in_place = match.evidence is Evidence.PATH or (match.evidence is Evidence.NAME and not stored.path)
-        if is_in_place and rival is None:
+        is_table = wanted is self._own and not self._tracked.name
+        has_only_name = is_table or not stored.path
+        if rival is None and match.evidence >= (Evidence.NAME if has_only_name else Evidence.PATH):
             return
         if match.evidence < Evidence.NAME or wanted.fit(video) is not Fit.SAME:
-            is_table = wanted is self._own and not self._tracked.name
             claim = "its labels are taken to be of" if is_table else f"{stored.title} is taken to be"
             yield GUESSED.of(f"{claim} {video.title}" + (f" and not {rival.title}" if rival else ""))
 

@@ -9,6 +9,7 @@ from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
 from retracker.media.folders import is_result, is_video
+from retracker.media.labels.copies import are_copies
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, existing_spelling, stem_of
 from retracker.media.labels.resolving import Wanted, resolve
 
@@ -55,11 +56,11 @@ def other_namesake(table: Path, video: LabelledVideo) -> LabelledVideo | None:
     if video.path is None:
         return None
     for stem in beginnings(table.stem):
-        if stem == video.stem:
-            break
         for folder in (table.parent, video.path.parent):
             if named := videos_named(stem, folder):
-                return named[0]
+                is_among = any(are_copies(video.path, other.path or Path()) for other in named)
+                is_beside = stem == video.stem and folder.resolve() == video.path.parent.resolve()
+                return None if is_among or is_beside else named[0]
     return None
 
 

@@ -3,6 +3,7 @@
 import os
 from functools import lru_cache
 from pathlib import Path, PureWindowsPath
+from typing import NamedTuple
 from unicodedata import normalize
 
 from retracker.media.labels.records import existing_spelling
@@ -15,12 +16,20 @@ PAIR_THEM = f"state the right file in a table {PAIRINGS} beside the labels, with
 Parts = tuple[str, ...]
 
 
-def stated_file(stored: str, home: Path) -> Path | None:
+class Pairing(NamedTuple):
+    """A file, and the row that states it."""
+
+    file: Path
+    row: str  # the table and the line, for a message
+
+
+def pairing_of(stored: str, home: Path) -> Pairing | None:
     """Find the file that the table in a folder gives for a stored path, or for one of its folders.
 
     The row that replaces most of the path wins. Raises ValueError if the table is wrong.
     """
-    table = home / PAIRINGS
+    is_in_project = home.absolute().parent.name == "labeled-data" and not (home / PAIRINGS).exists()
+    table = (home.absolute().parents[1] if is_in_project else home) / PAIRINGS
     if not os.path.isfile(table):
         return None
     state = table.stat()
@@ -30,9 +39,9 @@ def stated_file(stored: str, home: Path) -> Path | None:
     without_ending = (*parts[:-1], folded(written.stem))
     for own, end in [(parts, len(parts)), *((without_ending, end) for end in range(len(parts), 0, -1))]:
         for start in range(end):
-            place = pairings.get(own[start:end])
-            if place and (file := existing_spelling(place.joinpath(*written.parts[end:]))):
-                return file
+            pairing = pairings.get(own[start:end])
+            if pairing and (file := existing_spelling(pairing.file.joinpath(*written.parts[end:]))):
+                return pairing._replace(file=file)
     return None
 
 
@@ -47,19 +56,19 @@ def folded_parts(path: str) -> Parts:
 
 
 @lru_cache(maxsize=16)
-def _read(table: Path, *_version: int) -> dict[Parts, Path]:
+def _read(table: Path, *_version: int) -> dict[Parts, Pairing]:
     found = open_sheet(table, lambda header, _: set(COLUMNS) <= set(map(str.lower, header)) or None)
     if found is None:
         raise ValueError(f"{table}: expected the columns {' and '.join(COLUMNS)}")
     sheet, _ = found
     stored_column, place_column = map(sheet.place, COLUMNS)
-    pairings: dict[Parts, Path] = {}
+    pairings: dict[Parts, Pairing] = {}
     for row in sheet.rows():
         stored = row.text(stored_column)
         if not (stored and row.text(place_column)):
             raise row.mistake("expected a path of the labels under from, and its place here under to")
-        place = _place(row, place_column, table.parent)
-        if pairings.setdefault(folded_parts(stored), place) != place:
+        pairing = Pairing(_place(row, place_column, table.parent), f"{table}, line {row.line}")
+        if pairings.setdefault(folded_parts(stored), pairing).file != pairing.file:
             raise row.mistake(f"gives a second place for {stored}; keep one of them")
     return pairings
 

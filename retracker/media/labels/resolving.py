@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.copies import are_copies
-from retracker.media.labels.pairings import folded, folded_parts, stated_file
+from retracker.media.labels.pairings import Pairing, folded, folded_parts, pairing_of
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo
 
 Item = TypeVar("Item")
@@ -60,9 +60,13 @@ class Wanted:
         self._folders = folded_parts(stored.title)[-2::-1]
 
     @cached_property
+    def pairing(self) -> Pairing | None:
+        return pairing_of(self.stored.title, self.home) if self.home and self.stored.title else None
+
+    @property
     def stated(self) -> Path | None:
         """The file that the user has paired it with."""
-        return stated_file(self.stored.title, self.home) if self.home and self.stored.title else None
+        return None if self.pairing is None else self.pairing.file
 
     def is_namesake(self, video: LabelledVideo) -> bool:
         names = folded(video.stem), folded(video.path.name if video.path else "")
@@ -156,8 +160,18 @@ def resolve_all(candidates: Mapping[Wanted, Iterable[LabelledVideo]]) -> dict[Wa
 
 
 def owners_of(video: LabelledVideo, rivals: Sequence[Wanted]) -> tuple[list[Wanted], bool]:
-    """Choose the stored files with the best claim to a video, and tell whether these are one file."""
+    """Choose the stored files with the best claim to a video, and tell whether these are one file.
+
+    Raises ValueError if one row of the pairings gives it to several.
+    """
     stated = [one for one in rivals if one.stated is not None]
+    titles: dict[str, str] = {}
+    for wanted in rivals:
+        title = wanted.stored.title
+        if wanted.pairing and (other := titles.setdefault(wanted.pairing.row, title)) != title:
+            raise ValueError(
+                f"{wanted.pairing.row}: fits both {other} and {title}; give each a row of its own"
+            )
     if sure := stated + [one for one in rivals if one.stated is None and one.is_at_its_path(video)]:
         return sure, True
     best = _best(rivals, lambda one: one.likeness(video), lambda one: one.fit(video))

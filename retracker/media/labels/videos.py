@@ -72,8 +72,19 @@ def labels_of_video(
     wanted = entries[0] if entries else wanted_video(stored[0], labels, path)
     name = wanted.stored.name
     remark = f"made for the video {name}" if name and not entries else ""
-    if video.path is None or video.frames is None or not name:
+    if video.path is None or video.frames is None:
         return labels, remark
+    if name:
+        return _of_named_video(wanted, labels, video, path, remark)
+    if is_other_recording(labels, video, path):
+        raise ValueError(f"{path}: its labelled images are not the frames of {video.path}")
+    return labels, remark
+
+
+def _of_named_video(
+    wanted: Wanted, labels: list[Label], video: LabelledVideo, path: Path, remark: str
+) -> tuple[list[Label], str]:
+    """Resolve the video that some labels name among this one and the files nearby."""
     if wanted.stored.is_ambiguous:
         return _of_own_images(labels, video, path)
 
@@ -103,6 +114,12 @@ def _check_video(wanted: Wanted, match: Match, video: LabelledVideo, labels: lis
         raise ValueError(
             f"{path}: holds the labels of {own}, not of {video.path}; if it is that, {PAIR_THEM}"
         )
+
+
+def is_other_recording(labels: Sequence[Label], video: LabelledVideo, path: Path) -> bool:
+    """Tell whether a video lacks the images of labels that number their frames, but name no video."""
+    numbered = [label for label in labels if label.image and isfinite(label.frame)]
+    return not video.is_images and _has_frames(video, numbered, path, NO_VIDEO, everywhere=True) is False
 
 
 def stands_alone(video: LabelledVideo, name: str) -> bool:

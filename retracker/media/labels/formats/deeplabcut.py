@@ -32,7 +32,6 @@ from retracker.media.labels.deeplabcut_config import (
     view_names,
     without_template_edges,
 )
-from retracker.media.labels.deeplabcut_config import write_configuration as write_configuration
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
