@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import time
+from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -52,16 +53,12 @@ COLUMNS = ("#", "fault", "in step", "went on from", "steps again", "seconds to t
 
 
 def run(arguments: Sequence[str]) -> None:
-    parser = OneLineParser(prog="fault_drill", description=__doc__)
-    parser.add_argument("--faults", type=int, default=20)
-    parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--out", type=Path, default=Path("drill"))
-    parser.add_argument("--table", type=Path, help="also write the table to this file")
-    args = parser.parse_args(arguments)
+    args = parse(arguments)
     if args.out.exists():
         raise ValueError(f"{args.out}: is there already; name another folder, or remove it")
     rng, total_steps = random.Random(args.seed), STEPS_PER_FAULT * args.faults
-    reference, job = (Job(args.out.resolve() / name, total_steps) for name in ("undisturbed", "hit"))
+    out = args.out.resolve()
+    reference, job = (Job(out / name, total_steps, args.overrides) for name in ("undisturbed", "hit"))
     order = [
         name for _ in range(0, args.faults, len(FAULTS)) for name in rng.sample(list(FAULTS), len(FAULTS))
     ]
@@ -69,7 +66,7 @@ def run(arguments: Sequence[str]) -> None:
     try:
         reference.wait(lambda: False, "the end of the undisturbed run")
         for number, fault in enumerate(order[: args.faults], start=1):
-            rows.append((number, fault, *hit(job, reference, number, fault, rng)))
+            rows.append((number, fault, *hit(job, reference, number, fault, rng, args.delay)))
             say(" | ".join(map(str, rows[-1])))
         job.wait(lambda: False, "the end")
         wrong = [*problems(job, reference), *final_problems(job, reference)]
@@ -88,6 +85,17 @@ def run(arguments: Sequence[str]) -> None:
     )
 
 
+def parse(arguments: Sequence[str]) -> Namespace:
+    parser = OneLineParser(prog="fault_drill", description=__doc__)
+    parser.add_argument("--faults", type=int, default=20)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--out", type=Path, default=Path("drill"))
+    parser.add_argument("--table", type=Path, help="also write the table to this file")
+    parser.add_argument("--delay", type=float, default=0.5, help="most seconds from a step to its fault")
+    parser.add_argument("overrides", nargs="*", help="of both trainings, such as model.refiner.dim=16")
+    return parser.parse_args(arguments)
+
+
 def markdown(rows: Sequence[tuple]) -> str:
     return "".join(f"| {' | '.join(map(str, row))} |\n" for row in (COLUMNS, ["---"] * len(COLUMNS), *rows))
 
@@ -95,8 +103,9 @@ def markdown(rows: Sequence[tuple]) -> str:
 class Job:
     """An elastic run of two processes that writes to ``out``, restarted whenever it is down."""
 
-    def __init__(self, out: Path, total_steps: int) -> None:
+    def __init__(self, out: Path, total_steps: int, overrides: Sequence[str]) -> None:
         self.out, self.checkpoints, self.total_steps = out, out / "checkpoints", total_steps
+        self.overrides = overrides
         self.agent: subprocess.Popen | None = None
         self.num_launches = 0
         out.mkdir(parents=True)
@@ -108,7 +117,7 @@ class Job:
         with (self.out / "job.log").open("a") as log:
             self.agent = subprocess.Popen(
                 [sys.executable, "-m", *torchrun, "-m", "retracker.train", *SETTING, *places]
-                + [f"total_steps={self.total_steps}"],
+                + [f"total_steps={self.total_steps}", *self.overrides],
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 env=os.environ | ENVIRONMENT,
@@ -163,11 +172,11 @@ def command(pid: int) -> bytes:
     return path.read_bytes() if path.exists() else b""
 
 
-def hit(job: Job, reference: Job, number: int, fault: str, rng: random.Random) -> tuple:
+def hit(job: Job, reference: Job, number: int, fault: str, rng: random.Random, delay_s: float) -> tuple:
     """Cause a fault after a few steps, and wait until training goes on; returns the last five COLUMNS."""
     target = [0, *job.starts()][-1] + rng.randint(2, STEPS_PER_FAULT - 1)
     job.wait(lambda: job.step() >= target, f"step {target}")
-    time.sleep(rng.uniform(0.0, 0.5))
+    time.sleep(rng.uniform(0.0, delay_s))
     step, num_starts, log_length = job.step(), len(job.starts()), len(job.log())
     if job.agent.poll() == 0:
         raise RunFailed(f"the run was over before fault {number}: more steps are needed")

@@ -1,6 +1,7 @@
 """The tools beside training: fault drill, study, memory, summary, and how many steps fit in a time."""
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import steps_in
 import study
 import torch
 import training_endurance
+from small_training import SMALL_NET
 from torch.utils.tensorboard.writer import SummaryWriter
 from training_runs import SMALL
 
@@ -172,9 +174,12 @@ def test_the_drill_compares_states_bit_by_bit_and_reads_what_was_resumed(tmp_pat
 @pytest.mark.slow
 def test_a_short_drill_ends_as_if_nothing_had_happened(tmp_path):
     """Four faults; ``python tools/fault_drill.py`` does twenty."""
-    command = [sys.executable, str(TOOLS / "fault_drill.py"), "--faults", "4", "--seed", "3"]
+    command = [sys.executable, "-u", Path(__file__).with_name("forked_drill.py"), "--faults=4", "--seed=3"]
     command += ["--out", tmp_path / "drill", "--table", tmp_path / "table.md"]
-    done = subprocess.run(command, capture_output=True, text=True)
+    command += ["--delay=0.1", *SMALL_NET, "callbacks.watchdog.timeout_s=6"]  # a delay of about one step
+    paths = os.pathsep.join([str(TOOLS), str(TOOLS.parent)])
+    environ = os.environ | fault_drill.ENVIRONMENT | {"PYTHONPATH": paths}
+    done = subprocess.run(command, env=environ, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     rows = (tmp_path / "table.md").read_text().splitlines()
     assert len(rows) == 6 and all(re.search(r"\| exact \|$", row) for row in rows[2:])
