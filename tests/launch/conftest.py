@@ -2,21 +2,18 @@
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 from contextlib import suppress
 
 import pytest
 from gpu_days import Estimate
+from launch_tools import unused_port
 
 
 @pytest.fixture
 def free_port():
-    """A port that nobody listens on."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return free.getsockname()[1]
+    return unused_port()
 
 
 @pytest.fixture

@@ -1,5 +1,6 @@
 """Fake commands, and waiting for what another process does."""
 
+import socket
 import subprocess
 import time
 from pathlib import Path
@@ -28,6 +29,13 @@ def fake_python(folder, training, checks=":"):
 def bash(script, *words, **how):
     """Run a script of the repository to its end."""
     return subprocess.run(["bash", ROOT / script, *words], capture_output=True, text=True, timeout=300, **how)
+
+
+def unused_port():
+    """A port that nobody listens on."""
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        return free.getsockname()[1]
 
 
 def wait_for(condition, seconds=120):

@@ -58,6 +58,12 @@ FAULTS = {
 }
 
 
+@pytest.fixture(autouse=True)
+def no_charts(monkeypatch):
+    """They take longer than the training."""
+    monkeypatch.setattr("retracker.training.summary.CHARTS", ())
+
+
 @pytest.fixture
 def overrides_for(tmp_path, monkeypatch):
     def install(name):

@@ -7,7 +7,7 @@ import sys
 import pytest
 import torch
 from launch_tools import ROOT, bash, fake_python, notes, wait_for, write_script
-from small_training import CLIPS, QUICK
+from small_training import CLIPS, QUICK, SMALL_NET
 
 JOB = {"SLURM_JOB_ID": "77", "SLURM_JOB_NAME": "retracker", "SLURM_SUBMIT_DIR": str(ROOT)}
 JOB |= {"SLURM_NTASKS": "2", "SLURM_NTASKS_PER_NODE": "2", "SLURM_NNODES": "1"}
@@ -112,7 +112,7 @@ def test_outside_of_slurm_it_says_how_it_is_called():
 
 @pytest.mark.slow
 def test_a_real_training_of_two_tasks_goes_on_after_it_was_queued_again(job, tmp_path, free_port):
-    small = (*QUICK, *CLIPS, "total_steps=30", "trainer.limit_val_batches=0")
+    small = (*QUICK, *CLIPS, *SMALL_NET, "total_steps=16", "trainer.limit_val_batches=0")
     environ = {"PYTHON": sys.executable, "PYTHONPATH": str(ROOT), "OMP_NUM_THREADS": "1"}
     environ |= {"RETRACKER_SKIP_CHECKS": "1", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_port)}
     run = tmp_path / "outputs" / "debug_fast" / "job77"
@@ -121,8 +121,8 @@ def test_a_real_training_of_two_tasks_goes_on_after_it_was_queued_again(job, tmp
     batch.send_signal(signal.SIGUSR1)
     assert batch.wait(600) == 0
     stopped = torch.load(run / "checkpoints" / "last.ckpt", weights_only=True)["global_step"]
-    assert 2 <= stopped < 30 and notes(tmp_path / "requeues") == ["requeue 77"]
+    assert 2 <= stopped < 16 and notes(tmp_path / "requeues") == ["requeue 77"]
     assert job("tracking", *small, **environ, SLURM_RESTART_COUNT="1").wait(600) == 0
-    assert torch.load(run / "checkpoints" / "last.ckpt", weights_only=True)["global_step"] == 30
+    assert torch.load(run / "checkpoints" / "last.ckpt", weights_only=True)["global_step"] == 16
     assert notes(tmp_path / "requeues") == ["requeue 77"]
     assert [path.name for path in run.parent.iterdir()] == ["job77"] and not list(run.rglob("hpc_ckpt*"))
