@@ -1,9 +1,11 @@
 """What all tests share: the real configuration, a tiny net, two small clips."""
 
 import gc
+import pickle
 from contextlib import suppress
 from copy import deepcopy
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -71,7 +73,8 @@ def pytest_collection_modifyitems(config, items):
 def uncached_compose():
     """Compose each choice of groups once and override values on copies: Hydra takes 0.4 s for each call."""
     original = configuration._compose
-    cached = cache(lambda _folder, name, *choices: original(name, choices))
+    # Pickled: a deep copy takes eight times as long.
+    cached = cache(lambda _folder, name, *choices: pickle.dumps(original(name, choices)))
 
     def compose_copy(name, words):
         folder = configuration.config_dir()
@@ -79,7 +82,7 @@ def uncached_compose():
             parsed = OverridesParser.create().parse_overrides(list(words))
             if not any(each.is_sweep_override() or each.is_hydra_override() for each in parsed):
                 choices = [each.input_line for each in parsed if (folder / each.key_or_group).is_dir()]
-                cfg = deepcopy(cached(folder, name, *choices))
+                cfg = pickle.loads(cached(folder, name, *choices))
                 values = [each for each in parsed if each.input_line not in choices]
                 ConfigLoaderImpl._apply_overrides_to_config(values, cfg)
                 return cfg
@@ -115,6 +118,17 @@ def from_hub():
         )
 
     return file
+
+
+@pytest.fixture
+def shallow(monkeypatch):
+    """Vision transformers have one block, which shows all that twelve would."""
+    timm = import_module("timm")  # takes seconds, which most tests need not wait
+
+    def create(name, original=timm.create_model, **options):
+        return original(name, **options | ({"depth": 1} if name.startswith("vit") else {}))
+
+    monkeypatch.setattr(timm, "create_model", create)
 
 
 @pytest.fixture

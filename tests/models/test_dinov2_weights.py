@@ -6,7 +6,6 @@ from functools import partial
 import huggingface_hub.constants
 import pytest
 import skimage.data
-import timm
 import torch
 from huggingface_hub import hf_hub_download
 from huggingface_hub.errors import HfHubHTTPError
@@ -42,16 +41,6 @@ REFERENCE_TOKENS = {
 def photograph():
     """6 x 9 patches: neither square nor of the size that DINOv2's positions are stored for."""
     return as_video([skimage.data.astronaut()[60:144, 160:286]]) / 127.5 - 1
-
-
-@pytest.fixture
-def shallow(monkeypatch):
-    """One block shows all that twelve would."""
-
-    def create(name, original=timm.create_model, **options):
-        return original(name, **options | ({"depth": 1} if name.startswith("vit") else {}))
-
-    monkeypatch.setattr(timm, "create_model", create)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import signal
 from unittest.mock import Mock
 
 import pytest
-from small_training import CHECKED, CLIPS
+from small_training import CHECKED, CLIPS, QUICK, SMALL_NET
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from training_runs import SMALL, Trace, assert_same, run, saved, scalars, send, spawn
 
@@ -64,18 +64,10 @@ def whole(tmp_path_factory):
     return folder
 
 
+@pytest.mark.usefixtures("shallow")
 def test_small_goes_through_every_step_and_tracks_with_all_stages(tmp_path, sample, queries):
-    words = (
-        "+experiment=tracking",
-        "model=small",
-        "+debug=fast",
-        "pretrained=none",
-        "trainer.accelerator=cpu",
-    )
-    assert (
-        command(tmp_path, *CLIPS, *CHECKED, "model.image_size=64", "part.steerer.num_angles=4", base=words)
-        == 0
-    )
+    words = ("+experiment=tracking", "model=small", *QUICK, *SMALL_NET, *CLIPS, *CHECKED, "finish=true")
+    assert command(tmp_path, "model.image_size=64", "part.steerer.num_angles=4", base=words) == 0
     net = tracker_of(tmp_path)
     assert missing_stages(net) == [] and net.steerer.first_level == 1
     assert track(net, sample.video, queries).tracks.isfinite().all()
