@@ -43,6 +43,8 @@ prepare() {
     bash scripts/javascript.sh
     # With PYTHONDONTWRITEBYTECODE, as in most containers, each process that a test starts would do this again.
     "$PYTHON" -m compileall -q retracker
+    # Each training asks git for changes, and leaves its index alone: in a new checkout git would read every file each time.
+    git update-index -q --refresh >/dev/null 2>&1 || true
 }
 
 # For other systems mypy leaves out the packages, which take most of its time. What it says without them is void, but for
