@@ -27,7 +27,7 @@ from retracker.defaults import usual_defaults
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.labels.frames import LabelledFrames
 from retracker.detection.labels.reading import read_labelled_frames
-from retracker.detection.lessons import Lesson, edges_of, lessons_of
+from retracker.detection.lessons import Lesson, edges_of, lessons_of, with_habits
 from retracker.detection.overview import Overview, lines_of, sheet_of
 from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener
@@ -52,6 +52,7 @@ NOT_OF_THE_RUN = (
     "labels",
     "video",
     "landmarks",
+    "skipped",
     "ckpt",
     "name",
     "resume",
@@ -101,7 +102,8 @@ def learn(
         stop: Once it returns True, the run ends with InterruptedError.
         overrides: Changes to ``+experiment=detector``, such as ``total_steps=2000``. ``landmarks=[a,b]``
             names the points that belong to no animal, and ``landmarks=[]`` leaves all parts with theirs.
-            The landmarks of an ``earlier`` detector stay landmarks.
+            The landmarks of an ``earlier`` detector stay landmarks. ``skipped=unknown`` does not learn
+            skipped parts as hidden.
 
     Raises:
         FileNotFoundError: If a file does not exist, or the backbone's weights cannot be downloaded.
@@ -158,7 +160,7 @@ def learn_in(
             for checkpoint in own.glob("checkpoints/*.ckpt"):
                 checkpoint.unlink()
 
-    return with_current_edges(run_folder / DETECTOR, lessons), run_folder
+    return finished(run_folder / DETECTOR, lessons), run_folder
 
 
 def planned(
@@ -191,7 +193,7 @@ def planned(
         arguments.append(f"total_steps={steps}")
         cfg = composed(arguments)
 
-    digest = "".join(digest_of(cfg, lesson.labels, lesson.earlier) for lesson in lessons)
+    digest = "".join(digest_of(cfg, lesson) for lesson in lessons)
     arguments.append(f"paths.date=labels-{digest}")
     run_folder = claimed(Path(composed(arguments).paths.output_dir), digest)
     write_image(run_folder / SHEET, sheet_of(lessons))
@@ -210,13 +212,11 @@ def order_of(labels: LabelledFrames, earlier: Detector | None) -> list[str]:
     return list(dict.fromkeys([*(part for _, part in earlier.points), *labels.order]))
 
 
-def with_current_edges(path: Path, lessons: list[Lesson]) -> Detector:
-    """The detector of a finished run. Another skeleton needs no other training."""
+def finished(path: Path, lessons: list[Lesson]) -> Detector:
+    """The detector of a run, with all that needs no training: an earlier run may lack it, or a skeleton."""
     learnt = read_detector(path)
-    if (edges := edges_of(lessons, learnt)) != learnt.edges:
-        learnt = replace(learnt, edges=edges)
-        learnt.save(path)
-    return learnt
+    replace(with_habits(learnt, lessons[0]), edges=edges_of(lessons, learnt)).save(path)
+    return read_detector(path)
 
 
 def steps_for(num_frames: int, least: int, frames: int, most: int) -> int:
@@ -313,6 +313,8 @@ def checked_labels(
     listener: Listener,
 ) -> list[Lesson]:
     """Read and check what is to be learnt."""
+    if cfg.skipped not in ("hidden", "unknown"):
+        raise ValueError(f"skipped: expected hidden or unknown, got {cfg.skipped}")
     known = {} if earlier is None else dict(zip(earlier.names, earlier.points, strict=True))
     labels = read_labelled_frames(
         [Path(one) if isinstance(one, str | PathLike) else one for one in sources],
@@ -320,6 +322,7 @@ def checked_labels(
         known=known,
         may_guess=earlier is None or earlier.num_animals > 1,
         landmarks=None if cfg.landmarks == "auto" else listed_in(cfg.landmarks),
+        are_skipped_hidden=cfg.skipped == "hidden",
         progress=listener.reading,
     )
     try:
@@ -346,13 +349,17 @@ def composed(arguments: Sequence[str]) -> DictConfig:
     return DictConfig(restored(to_dict(compose_config("train", arguments, strict=True))))
 
 
-def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None) -> str:
+def digest_of(cfg: DictConfig, lesson: Lesson) -> str:
     """What tells a run from others: its labels, its settings, and the detector that it starts from."""
+    labels, earlier = lesson.labels, lesson.earlier
     settings: dict[str, Any] = {
         key: x for key, x in dotted(to_dict(cfg)) if not isinstance(x, dict) and not is_incidental(key)
     }
     digest = hashlib.sha256(json.dumps([settings, labels.names, labels.individuals], sort_keys=True).encode())
     digest.update(b"" if earlier is None else digest_of_tensors(earlier.net.state_dict()).encode())
+    digest.update(
+        b"window" * lesson.body.is_window
+    )  # release 0.6.0 has learnt the same labels in other crops
     for frame in labels.frames:
         # An image that is not in memory is not read again for this.
         digest.update(frame.checksum if callable(frame.pixels) else frame.pixels.tobytes())

@@ -14,6 +14,7 @@ name: detector
 labels: ??? # a project of DeepLabCut, SLEAP or the browser app, a table of named queries or a tracks_folder; or a list
 video: null # of labels that do not say where theirs is
 landmarks: auto # points of no animal, beside those that the labels state: a list; auto: those that stay while it moves
+skipped: hidden # what a part is that a person has left empty in a labelled frame: hidden, or unknown
 resume: auto
 finish: false
 total_steps: null # null: by the number of labelled frames, as below

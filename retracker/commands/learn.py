@@ -22,6 +22,7 @@ def run(args: Namespace) -> int:
     device = args.device if args.device == "auto" else shell.find_device(args.device)
     overrides = learning.device_overrides(device)
     overrides += [] if args.steps is None else [f"total_steps={args.steps}"]
+    overrides += [] if args.skipped is None else [f"skipped={args.skipped}"]
     if args.landmarks is not None:
         names = () if args.landmarks == "none" else parse_names(args.landmarks)
         overrides.append(learning.landmarks_override(names))

@@ -25,6 +25,10 @@ MAX_RESIZE = 2.0  # how much larger or smaller than in most labels a body may ge
 ASYMMETRY = 0.1  # body lengths between the parts and their partners in a mirror, on average
 LOOSE_ROOM = 0.3  # body lengths that are added to the sides of a loose body's crop
 OTHER_SIDE = {"left": "right", "right": "left", "l": "r", "r": "l"}
+HARMFUL = 2.0  # times as much as in the frames, from which neighbouring parts vary too much in posed crops
+HARMLESS = 0.2  # radians, or a share of the size, by which the training varies every crop anyway
+IN_PLACE = 0.9  # share of the labels that one crop holds, if their subject stays in place
+USUAL_TURN = 0.5  # radians, or a share of the size, beyond which the camera of such a subject has moved
 SIDE_STEP = 16  # px; the sides of a crop are multiples of this
 
 
@@ -62,6 +66,9 @@ class Body:
     scales: tuple[float, float]  # the lowest and highest modulus of a turn
     pose_error: float = 0.0  # by which postures falsify a fitted turn: radians, and a share of the size
     is_upright: bool = False  # the animals face one way or the opposite, so their crops do not turn
+    is_window: bool = False  # its parts move apart, so its crop neither turns nor zooms with them
+    has_heading: bool = False  # that it keeps for some frames; earlier files do not say
+    place: complex | None = None  # in the frame, of the usual crop of a subject that stays there
     partners: tuple[int, ...] = ()  # of each part in a mirror, if their names say left and right
     is_symmetric: bool = False  # with these partners, its mirror image has the same shape
     has_unnamed_pair: bool = False  # two parts look like partners, but their names do not say so
@@ -73,7 +80,7 @@ class Body:
             self.shape, points, weights * self.rigidity, prior, self.length, self.settings.stiffness
         )
         scale = abs(pose.turn)
-        turn = pose.turn * np.clip(scale, *self.scales) / scale
+        turn = self.turn if self.is_window else pose.turn * np.clip(scale, *self.scales) / scale
         anchor = np.average(self.shape, weights=weights * self.rigidity * np.isfinite(points))
         return Pose(complex(pose.centre + (pose.turn - turn) * anchor), complex(turn))
 
@@ -88,6 +95,14 @@ class Body:
         size = abs(pose.turn / self.turn)
         turn = size * self.turn if self.is_upright else pose.turn
         return Pose(pose.centre, turn / min(size, 1.0) ** (self.settings.distrust * self.looseness))
+
+    def first_crop(self, pose: Pose) -> Pose:
+        """Where to look for an animal that had this pose. One that stays in place starts at its usual turn.
+
+        The net tends to confirm the crop that it is shown, so errors would add up from frame to frame.
+        """
+        is_usual = self.place is not None and abs(pose.turn / self.turn - 1) < USUAL_TURN
+        return self.crop_at(Pose(pose.centre, self.turn) if is_usual else pose)
 
     @property
     def looseness(self) -> float:
@@ -118,6 +133,8 @@ def learn_body(animals: Complex[np.ndarray, "K P"], frame_side: float, limits: C
     """The body of K labelled animals, each part of which has a label. ``frame_side`` sizes a single point."""
     shape, rigidity, length = mean_shape(animals, frame_side)
     turns = np.array([fit_shape(shape, one, rigidity, 1, length).turn for one in animals])
+    if is_pose_harmful(animals, shape, turns):
+        return with_crop(window_around(animals, length), animals, limits)
     heading = np.mean(turns / abs(turns))
     error = pose_error(animals, shape, rigidity, length)
     axis, is_upright = common_axis(turns, error)
@@ -141,6 +158,45 @@ def learn_body(animals: Complex[np.ndarray, "K P"], frame_side: float, limits: C
         is_upright=is_upright,
     )
     return with_crop(body, animals, limits)
+
+
+def is_pose_harmful(
+    animals: Complex[np.ndarray, "K P"], shape: Points, turns: Complex[np.ndarray, " K"]
+) -> bool:
+    """Tell whether crops that follow the fitted turns make most parts look less alike than the frames do.
+
+    A hand and a lever that move apart fit a turn, but neither turns. The way from a part to its nearest
+    neighbour shows how that region lies.
+    """
+    distances = abs(shape[:, None] - shape) + np.diag(np.full(len(shape), np.inf))
+    links = animals - animals[:, distances.argmin(1)]
+    links[links == 0] = np.nan
+    in_frames, in_crops = log_variance(links), log_variance(links / turns[:, None])
+    is_worse = (in_crops > HARMFUL * in_frames + HARMLESS**2)[np.isfinite(links).sum(0) > 2]
+    return 2 * np.count_nonzero(is_worse) > len(is_worse)
+
+
+def log_variance(vectors: Complex[np.ndarray, "K P"]) -> Float[np.ndarray, " P"]:
+    """How much each column varies in its direction, in radians, and in the logarithm of its length."""
+    with np.errstate(invalid="ignore"):
+        mean_direction = np.exp(1j * np.angle(known_mean(vectors / abs(vectors))))
+        logarithms = np.log(vectors / mean_direction)
+    return known_mean(abs(logarithms - known_mean(logarithms)) ** 2)
+
+
+def window_around(animals: Complex[np.ndarray, "K P"], length: float) -> Body:
+    """A body that is only shifted, and has the direction and the size of the frame."""
+    shape = known_mean(animals)
+    return Body(
+        shape=shape - shape.mean(),
+        rigidity=np.ones(len(shape)),
+        size=(0, 0),
+        length=length,
+        turn=1 + 0j,
+        scales=(1.0, 1.0),
+        is_upright=True,
+        is_window=True,
+    )
 
 
 def mean_shape(animals: Complex[np.ndarray, "K P"], frame_side: float) -> tuple[Points, np.ndarray, float]:
@@ -212,6 +268,14 @@ def with_crop(body: Body, animals: Complex[np.ndarray, "K P"], limits: CropLimit
     )
 
 
+def with_place(body: Body, animals: Complex[np.ndarray, "K P"]) -> Body:
+    """The body with its usual place, if one crop there holds nearly all labels."""
+    x, y = np.median(as_xy(np.array([body.pose_of(one).centre for one in animals])), axis=0)
+    in_crop = as_xy(Pose(complex(x, y), body.turn).to_crop(animals[np.isfinite(animals)]))
+    is_inside = (2 * abs(in_crop) < body.size[::-1]).all(-1)
+    return replace(body, place=complex(x, y) if is_inside.mean() >= IN_PLACE else None)
+
+
 def with_partners(body: Body, parts: Sequence[str]) -> Body:
     """The body with what a mirror does to its parts."""
     partners = named_partners(parts)
@@ -270,6 +334,8 @@ def long_axis(shape: Complex[np.ndarray, " P"]) -> complex:
 
 def with_poses_of(body: Body, animals: Complex[np.ndarray, "K P"]) -> Body:
     """The body, free to take the sizes of these animals, too, and to turn if they do."""
+    if body.is_window:
+        return body
     turns = np.array(
         [fit_shape(body.shape, one, body.rigidity, body.turn, body.length).turn for one in animals]
     )

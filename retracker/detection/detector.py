@@ -20,6 +20,7 @@ from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates, decode
 from retracker.detection.files import Fields, read_fields, write_fields
 from retracker.detection.keyframes import (
+    Positions,
     corrected,
     credible,
     exchanges,
@@ -31,11 +32,13 @@ from retracker.detection.keyframes import (
 )
 from retracker.detection.labels.animals import MAX_ANIMALS, further_names
 from retracker.detection.looking import Observer
+from retracker.detection.postures import Postures
 from retracker.detection.report import Report
 from retracker.detection.schedule import EVERY_FRAME, Schedule
 from retracker.detection.searching import Search, search_together
 from retracker.detection.settings import DetectorSettings
 from retracker.detection.skeleton import Skeleton
+from retracker.detection.somersaults import without_somersaults
 from retracker.detection.spreading import Given, Spread, spread, stretches
 from retracker.detection.stills import without_unread
 from retracker.devices import net_device
@@ -81,6 +84,7 @@ class Detector(Finder):
     net_config: Mapping[str, Any]
     body: Body
     skeleton: Skeleton
+    postures: Postures | None = None
     learnt_frames: tuple[str, ...]  # their names, with those of the detectors that it went on from
     settings: DetectorSettings = field(default_factory=DetectorSettings)
     edges: Edges = ()
@@ -343,11 +347,12 @@ class Detector(Finder):
     ) -> Tracks:
         offered = offers(given, spreads, candidates.points.shape[:-1], self.settings.keyframes.reach)
         candidates = identified(candidates, given, self.settings.keyframes)
-        points, confidence = decode(candidates, self.skeleton, self.settings.decoding)
+        candidates = without_somersaults(candidates) if self.body.has_heading else candidates
+        points, confidence = self._positions(candidates)
         if given:
             offered = of_corrections(offered, (points, confidence), size, self.settings.decoding.visible)
             offered = credible(offered, (points, confidence), size)
-            guided = decode(with_offers(candidates, offered), self.skeleton, self.settings.decoding)
+            guided = self._positions(with_offers(candidates, offered))
             points, confidence = where_moved((points, confidence), guided, offered, size)
         points, confidence = corrected((points, confidence.clip(LEAST, MOST)), offered, size)
         shape = len(points), self.num_animals * len(self.parts)
@@ -362,6 +367,10 @@ class Detector(Finder):
         is_lost = (is_inside | (sureness == LEAST)) & ~torch.from_numpy(has_left)
         reason = torch.where(visible, Reason.VISIBLE, torch.where(is_lost, Reason.LOST, Reason.OUTSIDE))
         return Tracks(tracks=tracks, visible=visible, confidence=sureness, reason=reason.to(torch.uint8))
+
+    def _positions(self, candidates: Candidates) -> Positions:
+        found = decode(candidates, self.skeleton, self.settings.decoding)
+        return found if self.postures is None else self.postures.nearest(found, candidates)
 
     def given(self, source: FrameSource) -> Given:
         """The keyframes by frame. Raises ValueError for one outside the frame."""

@@ -16,13 +16,14 @@ from retracker.checkpoint import build_net, fill
 from retracker.checkpoint.files import committing
 from retracker.detection.body import Body, as_complex, as_xy
 from retracker.detection.conditions import Conditions
+from retracker.detection.postures import Postures
 from retracker.detection.report import Report
 from retracker.detection.settings import CropSettings, group_of, settings_of
 from retracker.detection.skeleton import Skeleton
 from retracker.media.files import existing_file
 from retracker.models.detector import DetectorNet
 
-FORMAT, VERSION = "retracker-detector", 3
+FORMAT, VERSION = "retracker-detector", 4
 MAX_CROP_SIDE = 4096  # px
 LANDMARKS = "landmarks."  # before the names of their net's tensors
 MISFIT = "its net, names and body do not fit together"
@@ -39,6 +40,8 @@ def write_fields(path: Path, bodies: Sequence[Fields], landmark_columns: Sequenc
     is_in_order = not landmark_columns or min(landmark_columns) >= len(about["names"])
     if not is_in_order:
         about["landmark_columns"] = landmark_columns
+    has_window = any(fields["body"].is_window for fields in bodies)
+    version = VERSION if has_window else 2 if is_in_order else 3
     text = json.dumps(about, default=lambda array: array.tolist())
     tensors = {
         prefix + name: x.detach().cpu().clone(memory_format=torch.contiguous_format)
@@ -46,7 +49,7 @@ def write_fields(path: Path, bodies: Sequence[Fields], landmark_columns: Sequenc
         for name, x in fields["net"].state_dict().items()
     }
     with committing(path) as unfinished:
-        metadata = {"format": FORMAT, "format_version": str(2 if is_in_order else VERSION), "detector": text}
+        metadata = {"format": FORMAT, "format_version": str(version), "detector": text}
         unfinished.write_bytes(_with_sorted_header(serialise(tensors, metadata)))
 
 
@@ -55,7 +58,8 @@ def _description(fields: Fields) -> dict[str, Any]:
     plain = "names", "parts", "individuals", "edges", "learnt_frames", "net_config"
     about = {name: fields[name] for name in plain}
     about["body"] = asdict(body) | {"shape": as_xy(body.shape), "turn": as_xy(np.array(body.turn))}
-    for name in ("skeleton", "report", "conditions", "settings"):
+    about["body"]["place"] = None if body.place is None else as_xy(np.array(body.place))
+    for name in ("skeleton", "postures", "report", "conditions", "settings"):
         about[name] = fields[name] and asdict(fields[name])
     return about
 
@@ -127,6 +131,9 @@ def _fields(about: dict[str, Any]) -> Fields:
         scales=(low, high),
         pose_error=float(_numbers(stored.get("pose_error", 0))),
         is_upright=stored.get("is_upright") is True,
+        is_window=stored.get("is_window") is True,
+        has_heading=stored.get("has_heading") is True,
+        place=None if stored.get("place") is None else complex(*_numbers(stored["place"], 2)),
         settings=group_of("body", stored.get("settings", {}), CropSettings()),
     )
     stored = about["skeleton"]
@@ -161,7 +168,17 @@ def _fields(about: dict[str, Any]) -> Fields:
         "net_config": about["net_config"],
         "body": body,
         "skeleton": skeleton,
+        "postures": about.get("postures") and _postures(about["postures"], count),
     }
+
+
+def _postures(stored: dict[str, Any], count: int) -> Postures:
+    noise = float(_numbers(stored["noise"]))
+    if noise <= 0:
+        raise ValueError(MISFIT)
+    return Postures(
+        mean=_numbers(stored["mean"], count, 2), modes=_numbers(stored["modes"], -1, count, 2), noise=noise
+    )
 
 
 def _net(fields: Fields) -> DetectorNet:

@@ -59,7 +59,7 @@ class Follower:
             for image in images:
                 poses = self.poses if waiting else self.earlier_poses
                 looks: Looks = [
-                    start(image, self.body.crop_at(pose)) if pose and glimpse and not carry else None
+                    start(image, self.body.first_crop(pose)) if pose and glimpse and not carry else None
                     for pose, glimpse, carry in zip(poses, self.glimpses, self.carries, strict=True)
                 ]
                 waiting.append((image, looks))
@@ -125,7 +125,7 @@ class Follower:
         return self.aligned(image, started()) if started else self.look_at(image, earlier)
 
     def look_at(self, image: Image, pose: Pose) -> Sighting:
-        (sighting,) = self.observer.look(image, [self.body.crop_at(pose)])
+        (sighting,) = self.observer.look(image, [self.body.first_crop(pose)])
         return self.aligned(image, sighting)
 
     def is_held_in_contact(self, n: int, sightings: Sightings) -> bool:
@@ -141,12 +141,21 @@ class Follower:
 
     def after_search(self, image: Image, sightings: Sightings) -> Sightings:
         """Add what a search finds. After each search that finds nothing, the pause grows."""
-        better = self.with_found(sightings, self.search(image, sightings))
+        found = self.search(image, sightings)
+        better = self.with_found(sightings, self.or_at_usual_place(image, found))
         if any(new is not old for new, old in zip(better, sightings, strict=True)):
             self.num_vain = 0
         self.pause = self.schedule.pause_after(self.num_vain)
         self.num_vain += 1 + self.pause
         return better
+
+    def or_at_usual_place(self, image: Image, found: list[Sighting]) -> list[Sighting]:
+        """Take a single subject where it usually stays, unless a search has found something better."""
+        if self.body.place is None or len(self.poses) > 1:
+            return found
+        usual = self.look_at(image, Pose(self.body.place, self.body.turn))
+        is_overruled = any(each.score > usual.score + self.settings.better for each in found)
+        return found if is_overruled or usual.score < self.settings.seen else [usual]
 
     def pose_of(self, sighting: Sighting) -> Pose:
         """By its parts. One wrong part among few would pull the crop away, so the net's centre counts."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from retracker.detection.body import Body, CropLimits, learn_body, with_partners
+from retracker.detection.body import Body, CropLimits, learn_body, with_partners, with_place
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
@@ -16,6 +16,7 @@ from retracker.detection.labels.checks import (
 )
 from retracker.detection.labels.frames import LabelledFrames
 from retracker.detection.labels.reading import NO_LANDMARKS
+from retracker.detection.postures import learn_postures
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges
@@ -65,7 +66,8 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
         body = adapted_body(earlier.body, origins, animals, limits)
     else:
         body = learn_body(animals, min(labels.frames[0].image.shape[:2]), limits)
-    body = with_partners(body, labels.parts)
+    body = with_place(with_partners(body, labels.parts), animals)
+    body = replace(body, has_heading=len(labels.parts) > 1 and not body.is_upright)
     labels = with_remark_on_lone_labels(labels).with_remarks(*remarks_on_bodies(labels, body))
     return Lesson(labels=labels, body=body, earlier=earlier, origins=origins)
 
@@ -77,6 +79,15 @@ def body_of_landmarks(lesson: Lesson) -> Body:
     is_level = bool(abs(np.angle(np.divide(turns, body.turn))).max() < CAMERA_TILT)
     # With a pose error, they would be taught mirrored and at any angle.
     return replace(body, is_upright=body.is_upright or is_level, pose_error=0.0)
+
+
+def with_habits(learnt: Detector, lesson: Lesson) -> Detector:
+    """Give a detector what its labels say of its animals beside the net: place, heading and postures."""
+    body = replace(learnt.body, place=lesson.body.place, has_heading=lesson.body.has_heading)
+    if learnt.report is None or lesson.labels.individuals == (NO_ANIMAL,):
+        return replace(learnt, body=body)
+    animals = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
+    return replace(learnt, body=body, postures=learn_postures(animals, body, learnt.report))
 
 
 def edges_of(lessons: list[Lesson], learnt: Detector) -> Edges:

@@ -12,6 +12,7 @@ from retracker.detection.keyframes import identified
 from retracker.detection.looking import peaks
 from retracker.detection.settings import DecodingSettings, KeyframeSettings
 from retracker.detection.skeleton import learn_skeleton
+from retracker.detection.somersaults import without_somersaults
 
 SETTINGS = DecodingSettings()
 SHAPE = np.array([0, 50, 50 + 40j])  # px, of a body of 100
@@ -115,3 +116,31 @@ def test_a_keyframe_on_a_lost_animal_renames_no_other():
     found.probability[:, 1] = 0
     named = identified(found, {1: np.array([*[np.nan] * 3, 400, np.nan, np.nan]) + 0j}, KeyframeSettings())
     assert named.centre[0].tolist() == [0, 2000]
+
+
+def turned(rows, probability=0.4, angles=np.pi):
+    """Forty frames of two animals, of which the second is turned in some."""
+    found = candidates(40, (0, 500))
+    found.axis[rows, 1] *= np.exp(1j * angles)
+    found.points[rows, 1] += 70
+    found.probability[rows, 1, :, 0] = probability
+    return found
+
+
+@pytest.mark.parametrize("rows", [[20], [20, 21, 22], [0, 1], [38, 39], [18, 19, 21, 22]])
+def test_a_faint_animal_that_is_briefly_reversed_is_not_seen(rows):
+    is_seen = without_somersaults(turned(rows)).probability.any((2, 3))
+    assert np.argwhere(~is_seen).tolist() == [[t, 1] for t in rows]
+
+
+def test_a_reversed_animal_rests_where_it_was():
+    assert (without_somersaults(turned([0, 20, 21])).points == candidates(40, (0, 500)).points).all()
+
+
+@pytest.mark.parametrize(
+    "found",
+    [turned(np.s_[20:], angles=np.linspace(1, 20, 20).clip(max=3.1)), turned([20], probability=0.95)],
+    ids=["it turns round quickly", "it is seen clearly"],
+)
+def test_an_animal_that_has_turned_stays_seen(found):
+    assert without_somersaults(found).probability.any((2, 3)).all()

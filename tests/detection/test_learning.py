@@ -317,7 +317,7 @@ def test_a_saved_detector_finds_the_same(model, file, frames, result):
 @pytest.mark.parametrize(
     ("version", "change", "message"),
     [
-        ("4", {}, "version 4"),
+        ("5", {}, "version 5"),
         ("3", {"landmark_columns": [0]}, "damaged"),
         ("1", {"net_config": {"_target_": "os.system", "command": "true"}}, "only parts of"),
         ("1", {"parts": ["head"]}, "damaged"),

@@ -5,9 +5,10 @@ import numpy as np
 import pytest
 from beetles import PARTS, render, walk, write_project
 
-from retracker.detection.labels.animals import skipped_parts, sorted_into_animals
-from retracker.detection.labels.reading import read_labelled_frames
-from retracker.media.labels.records import Label, Provenance
+from retracker.__main__ import main
+from retracker.detection.labels.animals import sorted_into_animals
+from retracker.detection.labels.reading import HIDDEN, read_labelled_frames
+from retracker.media.labels.records import Label
 
 
 def project_without(cells, folder, scorer="me"):
@@ -43,26 +44,36 @@ def test_a_skipped_part_is_taught_as_hidden(tmp_path):
 
 def test_the_most_skipped_parts_are_named_first(tmp_path):
     labels = read_labelled_frames([project_without(np.s_[[0, 1, 2], 0, [0, 3, 3]], tmp_path)])
-    assert "Empty labels are learnt as hidden parts (2 of right_foot, 1 of head)." in labels.remarks
+    assert [doubt.subjects for doubt in labels.doubts if doubt.kind == HIDDEN] == [
+        ("2 of right_foot",),
+        ("1 of head",),
+    ]
 
 
-@pytest.mark.parametrize(
-    "cells", [np.s_[0, 0], np.s_[0, 0, :2], np.s_[:3, :, 0]], ids=["animal", "half an animal", "half a part"]
-)
+@pytest.mark.parametrize("cells", [np.s_[0, 0], np.s_[0, 0, :2]], ids=["animal", "half an animal"])
 def test_unfinished_labels_stay_unknown(tmp_path, cells):
     assert hidden_in(project_without(cells, tmp_path)) == []
 
 
+def test_a_part_that_is_skipped_in_most_frames_is_hidden(tmp_path):
+    assert len(hidden_in(project_without(np.s_[:5, :, 0], tmp_path))) == 10
+
+
+def test_half_of_an_animal_is_hidden_if_that_recurs(tmp_path):
+    assert len(hidden_in(project_without(np.s_[:2, :, 2:], tmp_path))) == 8
+
+
+@pytest.mark.parametrize(
+    ("option", "remark"), [([], "as hidden parts"), (["--skipped", "unknown"], "as unknown")]
+)
+def test_an_option_says_that_skipped_parts_are_unknown(tmp_path, capsys, option, remark):
+    project = project_without(np.s_[2, 1, 3], tmp_path)
+    assert main(["learn", str(project), "--out", str(tmp_path / "a.safetensors"), "--dry-run", *option]) == 0
+    assert remark in capsys.readouterr().out
+
+
 def test_what_the_detector_missed_in_a_proposed_frame_stays_unknown(tmp_path):
     assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path, scorer="retracker")) == []
-
-
-@pytest.mark.parametrize(("recordings", "count"), [("aaaaaaaabb", 0), ("aabbccddee", 4), ("aaaaaaaaab", 4)])
-def test_a_part_that_half_of_a_videos_many_frames_lack_stays_unknown(recordings, count):
-    frames = [[Label(part, t, 1.0, 1.0, "", name=part) for part in PARTS] for t in range(10)]
-    for labels in frames[:4]:
-        labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN, is_skipped=True)
-    assert skipped_parts(laid_out(frames), list(recordings)).sum() == count
 
 
 def test_a_skipped_label_that_was_filled_in_is_not_empty():

@@ -39,6 +39,8 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--from", dest="earlier", type=Path, metavar="FILE", help="a detector to go on from")
     landmarks = "points that belong to no animal, as a,b, or none (default: those that stay while it moves)"
     add("--landmarks", action=LastCounts, metavar="NAMES", help=landmarks)
+    skipped = "what the parts are that you have left empty in a labelled frame (default: hidden)"
+    add("--skipped", choices=("hidden", "unknown"), help=skipped)
     add("--dry-run", action="store_true", help="stop after showing what was understood of the labels")
     add("--steps", type=int, metavar="N", help="of the training (default: more for more labelled frames)")
     add("--device", default="auto", help=DEVICE)

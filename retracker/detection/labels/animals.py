@@ -23,7 +23,7 @@ from retracker.media.labels.naming import (
 from retracker.media.labels.records import Label, Provenance, counted, listed
 
 MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
-FEW_FRAMES = 3  # of a video; a part may well be hidden in all of them
+NEARLY_ALL = 0.8  # share of the labelled animals
 
 
 class Animals(NamedTuple):
@@ -134,21 +134,15 @@ def without_fragments(
     return renamed, [f"The names of SLEAP's tracks are not used: {cause}."]
 
 
-def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarray, "F A P"]:
-    """The empty cells that are not just unfinished labelling.
+def skipped_parts(animals: Animals) -> Bool[np.ndarray, "F A P"]:
+    """Select the skipped cells of the animals whose labelling is finished.
 
-    That is likely if half of an animal is empty, or half of a part's cells in all frames or in a video.
+    These have labels of most parts, or of all those that nearly every animal has.
     """
     is_placed = np.isfinite(animals.points[..., 0]) & ~animals.hidden
-    is_skipped = animals.skipped & (is_placed.mean(-1, keepdims=True) > 0.5)
-    is_skipped &= is_placed.sum((0, 1)) > is_skipped.sum((0, 1))
-    frames_of: dict[str, list[int]] = {}
-    for frame, recording in enumerate(recordings):
-        frames_of.setdefault(recording, []).append(frame)
-    for frames in frames_of.values():
-        if len(frames) > FEW_FRAMES:
-            is_skipped[frames] &= is_placed[frames].sum((0, 1)) > is_skipped[frames].sum((0, 1))
-    return is_skipped
+    is_usual = is_placed.sum((0, 1)) >= NEARLY_ALL * is_placed.any(-1).sum()
+    is_finished = (is_placed.mean(-1) > 0.5) | (is_placed[..., is_usual].all(-1) & is_usual.any())
+    return animals.skipped & is_finished[..., None]
 
 
 def check_counts(frames: list[list[Label]]) -> None:

@@ -57,7 +57,9 @@ STILL_PART = Kind(
 NO_LANDMARKS = Kind("The landmarks are not learnt", is_loss=True)
 UNLABELLED_PART = Kind("Parts that are labelled in no frame are left out")
 OUTSIDE = Kind("Labels outside their images are left out", is_loss=True)
-HIDDEN = Kind("Empty labels are learnt as hidden parts")
+HIDDEN = Kind(
+    "Empty labels are learnt as hidden parts", "if you have yet to place them, add --skipped unknown"
+)
 UNKNOWN = Kind("Empty labels count as unknown, not as hidden")
 
 
@@ -68,6 +70,7 @@ def read_labelled_frames(
     known: Known = NOTHING,
     may_guess: bool = True,
     landmarks: Collection[str] | None = None,
+    are_skipped_hidden: bool = True,
     progress: Progress = silently,
 ) -> LabelledFrames:
     """Read the frames that people labelled. Predictions are never used.
@@ -81,6 +84,7 @@ def read_labelled_frames(
             those.
         landmarks: The parts that belong to no animal, beside those of which a source says so. None chooses
             those that stay in place while the animal moves about.
+        are_skipped_hidden: Whether a part that a person has skipped in a labelled frame is learnt as hidden.
         progress: Passes on the frames of each source, and reports how many have been read.
 
     Raises:
@@ -100,7 +104,8 @@ def read_labelled_frames(
         search = Search(given, folder, frames.videos(), is_for_one=len(sources) == 1)
         read = read_source(source, search, KEPT_BYTES - frames.num_bytes, progress)
         num_earlier = len(frames.frames)
-        indices = [frames.add(frame, title_of(source)) for frame in read.frames]
+        own = read.frames if are_skipped_hidden else list(map(_without_skips, read.frames))
+        indices = [frames.add(frame, title_of(source)) for frame in own]
         empty_frames += read.empty_frames
         edges = tuple(dict.fromkeys(edges + read.edges))
         doubts += [
@@ -120,6 +125,10 @@ def read_labelled_frames(
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
     labels = replace(labels, doubts=(*doubts, *labels.doubts), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
+
+
+def _without_skips(frame: SourceFrame) -> SourceFrame:
+    return frame._replace(labels=[label._replace(is_skipped=False) for label in frame.labels])
 
 
 def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:
@@ -269,7 +278,7 @@ def _with_points(
     recordings = [frame.bare.recording for frame, _ in frames]
     animals = sorted_into_animals([cells for _, cells in frames], recordings, all_labels)
     names = names_of(animals, all_labels, known)
-    are_skipped = skipped_parts(animals, recordings)
+    are_skipped = skipped_parts(animals)
     result, outside = [], []
     for (frame, _), points, hidden, skipped in zip(
         frames, animals.points, animals.hidden, are_skipped, strict=True

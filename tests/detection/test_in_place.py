@@ -1,0 +1,167 @@
+"""A subject that stays in place: its window, its usual place, and its postures."""
+
+import json
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import rendered_tasks
+from beetles import QUICK, parts_at, walk
+from safetensors import safe_open
+from safetensors.torch import load_file, save_file
+
+import retracker
+from retracker import learning
+from retracker.detection.body import CropLimits, Pose, learn_body, with_place
+from retracker.detection.decoding import Candidates
+from retracker.detection.postures import Postures, learn_postures
+from retracker.detection.report import Report
+
+LIMITS = CropLimits(max_pixels=40000, min_length=64, margin=0.15)
+LEVER = rendered_tasks.filmed(rendered_tasks.lever, range(0, 400, 20)).points
+SWAYING = parts_at(np.full(9, 80 + 60j), np.linspace(-0.2, 0.2, 9))
+FIVE_PARTS = {"mean": np.ones((5, 2)), "modes": np.arange(20.0).reshape(2, 5, 2)}
+
+
+def body_of(animals):
+    return with_place(learn_body(animals, 128, LIMITS), animals)
+
+
+@pytest.mark.parametrize(
+    ("animals", "is_window"),
+    [
+        (LEVER, True),
+        (SWAYING, False),
+        (walk(6)[:, 0], False),
+        (LEVER[:, :1], False),
+        (SWAYING[4] + np.arange(9)[:, None] / 7, False),
+    ],
+)
+def test_only_parts_that_move_apart_get_a_window(animals, is_window):
+    assert body_of(animals).is_window == is_window
+
+
+def test_a_window_keeps_its_direction_and_its_size():
+    body = body_of(LEVER)
+    assert {body.crop_at(body.pose_of(one)).turn for one in LEVER} == {body.turn}
+
+
+def test_a_window_follows_a_camera_that_has_shifted():
+    body = body_of(LEVER)
+    assert body.pose_of(LEVER[0] + 30j).centre == pytest.approx(body.pose_of(LEVER[0]).centre + 30j)
+
+
+def test_a_subject_that_stays_has_its_usual_place():
+    body = body_of(SWAYING)
+    assert body.place == pytest.approx(body.pose_of(SWAYING[4]).centre, abs=0.1)
+
+
+def test_an_animal_that_walks_has_no_usual_place():
+    assert body_of(walk(6)[:, 0]).place is None
+
+
+@pytest.mark.parametrize(("angle", "expected"), [(0.3, 0.0), (1.5, 1.5)])
+def test_a_look_starts_at_the_usual_turn_unless_the_camera_has_turned(angle, expected):
+    body = body_of(SWAYING)
+    crop = body.first_crop(Pose(9j, body.turn * np.exp(1j * angle)))
+    assert (crop.centre, np.angle(crop.turn / body.turn)) == pytest.approx((9j, expected))
+
+
+def nearest(postures, points, confidence):
+    """Apply postures to one animal of length 1, whose only candidates are its points."""
+    points, confidence = np.array([[points]], complex), np.array([[confidence]], float)
+    one = np.ones((1, 1))
+    candidates = Candidates(
+        points=points[..., None],
+        probability=confidence[..., None],
+        carried=points[..., None],
+        centre=0j * one,
+        axis=one + 0j,
+        looked=one > 0,
+    )
+    return postures.nearest((points, confidence), candidates)[0][0, 0]
+
+
+def sliding(noise):
+    """Three parts that slide along x together, by 0.1 body lengths."""
+    return Postures(mean=np.zeros((3, 2)), modes=np.full((1, 3, 2), [0.1, 0.0]), noise=noise)
+
+
+def test_a_net_without_errors_is_believed():
+    points = [0.2, -0.1j, 0.3]
+    assert nearest(sliding(1e-5), points, [1, 1, 1]) == pytest.approx(points, abs=1e-4)
+
+
+def test_a_step_that_no_label_makes_is_halved_if_the_net_errs_as_much():
+    assert nearest(sliding(0.01), [0.04j, 0, 0], [1, 1, 1]) == pytest.approx([0.02j, 0, 0])
+
+
+def test_a_part_that_leaves_the_labelled_postures_is_believed_and_moves_no_other():
+    assert nearest(sliding(0.01), [0.5, 0, 0], [1, 1, 1]) == pytest.approx([0.5, 0, 0], abs=0.005)
+
+
+def test_a_part_that_is_not_seen_moves_with_the_others_and_misleads_none():
+    first, second, unseen = nearest(sliding(0.01), [0.1, 0.1, 5j], [1, 1, 0])
+    assert (first, second) == pytest.approx((0.1, 0.1), abs=0.001)
+    assert unseen == pytest.approx(0.09, abs=0.01)
+
+
+def test_postures_have_the_variance_of_each_part_in_the_frames_that_label_it():
+    body = body_of(LEVER)
+    animals = LEVER.copy()
+    animals[::2, 1] = np.nan
+    report = Report(frames=(), parts=(), labelled=(), found=(), median_px=(2.0, np.nan), worst_px=())
+    aligned = np.array([body.pose_of(one).to_crop(one) for one in animals]) / body.length
+    modes = learn_postures(animals, body, report).modes
+    assert (modes**2).sum((0, 2)) == pytest.approx(np.nanvar(aligned, axis=0))
+
+
+@pytest.fixture(scope="module")
+def file(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("lever")
+    project = rendered_tasks.project_of(rendered_tasks.lever, folder)
+    overrides = [*QUICK, "data.crop.max_pixels=8000", "data.crop.margin=0.15", "total_steps=100"]
+    retracker.learn(project, overrides=overrides).save(folder / "lever.safetensors")
+    return folder / "lever.safetensors"
+
+
+@pytest.mark.parametrize("shift", [0j, 64 + 48j], ids=["in place", "shifted by a fifth"])
+def test_a_hand_and_a_lever_are_found_wherever_the_camera_is(file, shift):
+    clip = rendered_tasks.filmed(rendered_tasks.lever, range(0, 60, 2), shift)
+    errors, shown = rendered_tasks.tracked(retracker.read_detector(file), clip)
+    assert (shown & (errors < 8)).mean() > 0.8  # a small net, with cells of 7 pixels
+
+
+def test_a_finished_run_of_an_earlier_release_gets_its_place_and_postures(file, tmp_path):
+    lessons = learning.planned(tmp_path, file.parent, None, None, learning.Listener(say=print), QUICK).lessons
+    detector = retracker.read_detector(file)
+    replace(detector, body=replace(detector.body, place=None), postures=None).save(tmp_path / "a.safetensors")
+    again = learning.finished(tmp_path / "a.safetensors", lessons)
+    assert again.body.place is not None and again.postures is not None
+
+
+def test_a_saved_detector_keeps_its_window_its_place_and_its_postures(file, tmp_path):
+    detector = replace(retracker.read_detector(file), postures=replace(sliding(0.5), **FIVE_PARTS))
+    detector.save(tmp_path / "a.safetensors")
+    again = retracker.read_detector(tmp_path / "a.safetensors")
+    assert (again.body.is_window, again.body.place) == (True, detector.body.place)
+    assert (again.postures.modes == FIVE_PARTS["modes"]).all() and again.postures.noise == 0.5
+
+
+def test_only_a_detector_with_a_window_has_version_4(file, tmp_path):
+    detector = retracker.read_detector(file)
+    replace(detector, body=replace(detector.body, is_window=False)).save(tmp_path / "a.safetensors")
+    versions = [
+        safe_open(one, "pt").metadata()["format_version"] for one in (file, tmp_path / "a.safetensors")
+    ]
+    assert versions == ["4", "2"]
+
+
+def test_a_detector_of_version_2_has_no_place_no_heading_and_no_postures(file, tmp_path):
+    metadata = safe_open(file, "pt").metadata()
+    about = json.loads(metadata["detector"])
+    del about["postures"], about["body"]["is_window"], about["body"]["place"], about["body"]["has_heading"]
+    metadata |= {"format_version": "2", "detector": json.dumps(about)}
+    save_file(load_file(file), tmp_path / "a.safetensors", metadata)
+    older = retracker.read_detector(tmp_path / "a.safetensors")
+    assert not (older.postures or older.body.place or older.body.is_window or older.body.has_heading)
