@@ -209,18 +209,28 @@ detector:
   method: >-
     retracker.learn with its defaults on each task's project, then retracker.track on its test videos, with a look at every frame; one run for each seed;
     a task is the mean of its videos. Minutes are processor time, with the other core busy
-  machine: one shared core of an Intel Xeon at 2.0 GHz
+  machine: one shared core of an Intel Xeon at 2.0 GHz; the scores of the paws, the two mice, the tongue and the court on an AMD EPYC
   columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn, right / wrong with seed 1]
   rows:
     - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 5.0, "98.7 / 0.0"]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 91.9, 1.8, 0.0, 8.7, "91.7 / 2.2"]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 92.9, 1.4, 0.1, 8.7, "91.8 / 1.6"]
     - ["horses' legs, on three other horses", 12, 85.2, 2.2, 0.4, 10.6, "82.8 / 4.0"]
     - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.4, 1.2, 6.0, "92.9 / 2.3"]
-    - ["two mice, in the next 400 frames", 10, 78.2, 10.7, 6.3, 10.9, "76.0 / 11.3"]
+    - ["two mice, in the next 400 frames", 10, 77.0, 11.4, 5.5, 10.9, "76.0 / 11.5"]
     - ["a mouse seen from all sides, in 99 stills of another recording", 18, 65.3, 1.6, 0.0, 6.0, "74.7 / 3.3"]
-    - ["a tongue in ultrasound, in 100 other stills", 20, 64.9, 7.0, 0.9, 8.5, "64.4 / 8.4"]
-    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 3.3, 0.0, 9.9, "92.2 / 3.3"]
-    - [mean, "", 83.8, 3.6, 1.1, 8.2, "84.2 / 4.3"]
+    - ["a tongue in ultrasound, in 100 other stills", 20, 73.8, 4.2, 0.6, 8.5, "72.9 / 5.8"]
+    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 4.4, 0.0, 9.9, "93.3 / 4.4"]
+    - [mean, "", 84.9, 3.5, 1.0, 8.2, "85.4 / 4.1"]
+
+detector_rendered:
+  method: tools/rendered_tasks.py; one run
+  machine: AMD EPYC
+  columns: [rendered task, result]
+  rows:
+    - [a hand and a lever that move apart, "99.5 % right, none wrong"]
+    - ["the same, with the camera shifted by a fifth of the frame", "99.8 % right, none wrong"]
+    - [a tongue that is labelled in 6 of 20 frames, "shown in all frames in which it is out, and in no other"]
+    - ["the tutorial's mouse under its shelter, in eight videos", no visible position is more than 0.44 body lengths off]
 
 detector_speed:
   method: >-

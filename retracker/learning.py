@@ -193,7 +193,7 @@ def planned(
         arguments.append(f"total_steps={steps}")
         cfg = composed(arguments)
 
-    digest = "".join(digest_of(cfg, lesson) for lesson in lessons)
+    digest = "".join(digest_of(cfg, one.labels, one.earlier, is_window=one.body.is_window) for one in lessons)
     arguments.append(f"paths.date=labels-{digest}")
     run_folder = claimed(Path(composed(arguments).paths.output_dir), digest)
     write_image(run_folder / SHEET, sheet_of(lessons))
@@ -349,17 +349,16 @@ def composed(arguments: Sequence[str]) -> DictConfig:
     return DictConfig(restored(to_dict(compose_config("train", arguments, strict=True))))
 
 
-def digest_of(cfg: DictConfig, lesson: Lesson) -> str:
+def digest_of(
+    cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None, *, is_window: bool = False
+) -> str:
     """What tells a run from others: its labels, its settings, and the detector that it starts from."""
-    labels, earlier = lesson.labels, lesson.earlier
     settings: dict[str, Any] = {
         key: x for key, x in dotted(to_dict(cfg)) if not isinstance(x, dict) and not is_incidental(key)
     }
     digest = hashlib.sha256(json.dumps([settings, labels.names, labels.individuals], sort_keys=True).encode())
     digest.update(b"" if earlier is None else digest_of_tensors(earlier.net.state_dict()).encode())
-    digest.update(
-        b"window" * lesson.body.is_window
-    )  # release 0.6.0 has learnt the same labels in other crops
+    digest.update(b"window" if is_window else b"")  # release 0.6.0 has learnt the same labels in other crops
     for frame in labels.frames:
         # An image that is not in memory is not read again for this.
         digest.update(frame.checksum if callable(frame.pixels) else frame.pixels.tobytes())

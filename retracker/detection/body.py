@@ -173,7 +173,7 @@ def is_pose_harmful(
     links[links == 0] = np.nan
     in_frames, in_crops = log_variance(links), log_variance(links / turns[:, None])
     is_worse = (in_crops > HARMFUL * in_frames + HARMLESS**2)[np.isfinite(links).sum(0) > 2]
-    return 2 * np.count_nonzero(is_worse) > len(is_worse)
+    return bool(2 * is_worse.sum() > len(is_worse))
 
 
 def log_variance(vectors: Complex[np.ndarray, "K P"]) -> Float[np.ndarray, " P"]:

@@ -24,7 +24,7 @@ from retracker.demo.scheme import Scheme
 from retracker.demo.session import open_clip
 from retracker.demo.suggestions import shares_of, varied_frames
 from retracker.demo.workspace import Workspace
-from retracker.detection.labels.reading import read_labelled_frames
+from retracker.detection.labels.reading import UNREAD_WORK, read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import write_video
@@ -387,7 +387,7 @@ def test_learning_a_project_names_the_apps_work_on_it_unless_that_is_given(start
     with start(tmp_path) as client:
         label_video(client, 0)
     labels = read_labelled_frames([tmp_path / name for name in names])
-    assert ("labels.retracker are not read" in " ".join(labels.remarks)) == (len(names) == 1)
+    assert (UNREAD_WORK in [doubt.kind for doubt in labels.doubts]) == (len(names) == 1)
 
 
 def test_learning_the_apps_folder_is_refused_with_its_project(start, folder):

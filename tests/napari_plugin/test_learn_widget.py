@@ -142,7 +142,7 @@ def test_a_stopped_run_has_said_its_remarks_and_leaves_no_detector():
     panel._messages.remark.connect(lambda _: panel.halt.native.click())
     panel.learn()
     wait(panel)
-    assert "seldom enough: <i>nose" in panel.notes.native.toPlainText()
+    assert "seldom enough (<i>nose" in panel.notes.native.toPlainText()
     assert (panel.status.value, panel.detect_button.enabled) == ("Stopped.", False)
 
 

@@ -88,6 +88,7 @@ def _of_named_video(
     if wanted.stored.is_ambiguous:
         return _of_own_images(labels, video, path)
 
+    assert video.path is not None
     match = resolve(wanted, [video, *videos_near(wanted, video.path.parent)])
     if match.video is video and wanted.fit(video) is Fit.OTHER:
         if match.evidence is Evidence.NAME and _has_namesake(video):
