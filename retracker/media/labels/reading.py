@@ -73,7 +73,7 @@ def read_queries(
     is_upload: bool = False,
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
-    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills, is_upload)
+    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills, is_upload=is_upload)
     labels = None if is_npz(path) else _labels_of(Path(path), labelled, window)
     return labels or read_plain_queries(path, video=labelled, is_strict=is_strict)
 

@@ -198,9 +198,9 @@ class LabelledVideo:
     path: Path | None
     files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
     in_memory: FrameSource | None = None
-    is_upload: bool = False  # the labels come from another machine: no file that they name is opened
     # Finds an image by its name and checksum in the folder to which it may have moved.
     search: Callable[[str, str], Path | None] | None = field(default=None, compare=False, repr=False)
+    is_upload: bool = False  # the labels come from another machine: no file that they name is opened
     _compared: dict[tuple[str, int], bool] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )
