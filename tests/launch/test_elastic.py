@@ -6,19 +6,19 @@ import sys
 
 import pytest
 import torch
-from launch_tools import ROOT, bash, fake_python, unused_port, wait_for
-from small_training import CLIPS, QUICK, SMALL_NET
+from launch_tools import ROOT, bash, fake_python, wait_for
+from small_training import CLIPS, QUICK
 
 from retracker.launch.elastic import main
 
-AGENT = ("--nnodes=1", "--rdzv-backend=c10d", "--rdzv-endpoint=localhost:0", "--local-addr=localhost")
-AGENT += ("--no-python", "--max-restarts=1")
+AGENT = (sys.executable, "-m", "retracker.launch.elastic", "--nnodes=1", "--rdzv-backend=c10d")
+AGENT += ("--rdzv-endpoint=localhost:0", "--local-addr=localhost", "--no-python", "--max-restarts=1")
 PATIENCE = 600  # s, on a busy machine: a start takes most of it
 
 
 def start_agent(*words):
     """In a fork: it handles signals, and a new interpreter would take seconds to import torch."""
-    agent = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(main([*AGENT, *words])))
+    agent = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(main([*AGENT[3:], *words])))
     agent.daemon = True
     agent.start()
     return agent
@@ -55,39 +55,31 @@ def test_a_mistake_in_a_training_under_a_daemon_is_not_tried_again(tmp_path):
     assert log.count("error: ") == 1 and "batchsize" in log
 
 
-@pytest.fixture(scope="module")
-def joining(tmp_path_factory):
-    """Two agents, and the file that the first one's process saves 32 s after the second has joined."""
-    folder = tmp_path_factory.mktemp("joining")
-    saves = f"trap 'sleep 32; echo saved > {folder}/saved; exit 75' TERM; touch {folder}/ready;"
-    saves += f" until [[ -e {folder}/saved ]]; do sleep 0.1; done"
-    words = ("--nnodes=1:2", f"--rdzv-endpoint=localhost:{unused_port()}", "--rdzv-id=both")
-    words += ("--rdzv-conf=last_call_timeout=1", "bash", "-c", saves)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PET_SHUTDOWN_TIMEOUT", "110")
-        patch.setenv("TORCH_DISABLE_SHARE_RDZV_TCP_STORE", "1")
-        first = start_agent(*words)
-        wait_for((folder / "ready").exists)
-        agents = first, start_agent(*words)
-    yield agents, folder / "saved"
-    (folder / "saved").touch()  # which ends their processes
-    for agent in agents:
-        agent.kill()
+@pytest.mark.slow
+def test_processes_have_time_to_save_when_another_node_joins(started, free_port, tmp_path):
+    """Longer than the 30 s that torch leaves them by itself."""
+    saves = f"trap 'sleep 32; echo saved > {tmp_path}/saved; exit 75' TERM; touch {tmp_path}/ready;"
+    saves += f" until [[ -e {tmp_path}/saved ]]; do sleep 0.1; done"
+    words = [each.replace("localhost:0", f"localhost:{free_port}") for each in AGENT if "nnodes" not in each]
+    words += ["--nnodes=1:2", "--rdzv-id=both", "--rdzv-conf=last_call_timeout=1", "bash", "-c", saves]
+    environ = os.environ | {"PET_SHUTDOWN_TIMEOUT": "110", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE": "1"}
+    first = started(*words, env=environ)
+    wait_for((tmp_path / "ready").exists)
+    second = started(*words, env=environ)
+    assert (first.wait(200), second.wait(200)) == (0, 0) and (tmp_path / "saved").exists()
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("joining")  # its wait passes meanwhile
 def test_two_nodes_train_in_one_folder_and_one_goes_on_alone_to_the_end(started, free_port, tmp_path):
     """Only the agent is killed: its process of training must not go on without it."""
     environ = os.environ | {"PYTHONPATH": str(ROOT), "OMP_NUM_THREADS": "1"}
     environ |= {"RETRACKER_OUTPUTS": str(tmp_path), "RETRACKER_SKIP_CHECKS": "1"}
     line = ("bash", ROOT / "scripts/train_elastic.sh", "--nnodes", "1:2", "--head", f"127.0.0.1:{free_port}")
-    line += ("--id", "both", "--processes", "1", "tracking", *QUICK, *CLIPS, *SMALL_NET, "total_steps=16")
+    line += ("--id", "both", "--processes", "1", "tracking", *QUICK, *CLIPS, "total_steps=40")
     line += ("trainer.limit_val_batches=0", "callbacks.checkpoints.every_n_steps=2")
 
     def node(log, is_host):  # who holds the rendezvous cannot be lost: scripts/daemon.sh mends that
-        waits = "join_timeout=300,last_call_timeout=3,keep_alive_interval=2"  # s; else a loss takes 15
-        own = {"RETRACKER_RDZV_CONF": f"{waits},is_host={is_host}"}
+        own = {"RETRACKER_RDZV_CONF": f"join_timeout=300,last_call_timeout=10,is_host={is_host}"}
         with log.open("a") as file:
             return started(*line, stdout=file, stderr=file, env=environ | own)
 
@@ -100,14 +92,5 @@ def test_two_nodes_train_in_one_folder_and_one_goes_on_alone_to_the_end(started,
     assert kept.wait(PATIENCE) == 0, log.read_text()[-3000:]
     before, after = log.read_text().rsplit("resume=auto: ", 1)
     assert "MEMBER: 1/2" in before and "MEMBER: 2/2" in before and list(run.parent.iterdir()) == [run]
-    assert "last.ckpt" in after.splitlines()[0] and "trained 16 steps" in after
-    assert torch.load(last, weights_only=True)["global_step"] == 16
-
-
-@pytest.mark.slow
-def test_processes_have_time_to_save_when_another_node_joins(joining):
-    """Longer than the 30 s that torch leaves them by itself."""
-    agents, saved = joining
-    for agent in agents:
-        agent.join(200)
-    assert [agent.exitcode for agent in agents] == [0, 0] and saved.exists()
+    assert "last.ckpt" in after.splitlines()[0] and "trained 40 steps" in after
+    assert torch.load(last, weights_only=True)["global_step"] == 40
