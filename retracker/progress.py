@@ -20,6 +20,7 @@ from retracker.heartbeat import note_output, note_progress
 
 LINE_EVERY = 30.0  # s, where there is no terminal for a bar
 WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
+PERCENT = "%"  # the unit of a share, whose total goes without saying
 CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
 Item = TypeVar("Item")
 
@@ -108,7 +109,7 @@ def progress_bar(
                     Measurement(stage, total or 0, earlier + done, timed, now - started, has_bar)
                 )
             progress.update(task, advance=1, speed=speed + remark)
-            count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
+            count = f"{earlier + done} {unit}" + ("" if total is None or unit == PERCENT else f" of {total}")
             note_progress(f"{title}: {count}")
             if not has_bar and now - reported >= LINE_EVERY:
                 write_line(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
@@ -134,7 +135,7 @@ def share_bar(title: str, *, always: bool = False) -> Iterator[Callable[[float],
             nonlocal step, shown
             if step is None:  # what was done or skipped before says nothing of the speed
                 shown = int(100 * share)
-                step = stack.enter_context(progress_bar(title, 100, "%", earlier=shown, always=always))
+                step = stack.enter_context(progress_bar(title, 100, PERCENT, earlier=shown, always=always))
             while shown < int(100 * share):
                 step()
                 shown += 1

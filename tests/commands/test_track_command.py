@@ -175,6 +175,13 @@ def test_the_time_of_compiling_is_left_out_of_the_speed(capsys, monkeypatch):
     assert first == "tracking: 1 frames of 9, compiling" and last.endswith("frames/s, 0:03:00 left")
 
 
+def test_a_share_is_counted_without_its_total(capsys, monkeypatch):
+    monkeypatch.setattr("retracker.progress.LINE_EVERY", 0.0)
+    with shell.share_bar("learning") as report:
+        report(0.0), report(0.01)
+    assert capsys.readouterr().err == "learning: 1 %\n"
+
+
 def test_a_stream_keeps_the_gpu_even_for_one_point(folder, run, monkeypatch):
     asked = []
     monkeypatch.setattr(shell, "move_to_faster_device", lambda *arguments: asked.append(arguments))
