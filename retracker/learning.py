@@ -31,7 +31,7 @@ from retracker.detection.lessons import Lesson, edges_of, lessons_of, with_habit
 from retracker.detection.overview import Overview, lines_of, sheet_of
 from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener
-from retracker.detection.run import Run
+from retracker.detection.run import Run, remove_checkpoints
 from retracker.devices import best_device
 from retracker.media.files import write_text
 from retracker.media.image import write_image
@@ -157,8 +157,7 @@ def learn_in(
             learnt = learnt.with_landmarks(detector.landmarks)
         learnt.with_order(order_of(lessons[0].labels, detector)).save(run_folder / DETECTOR)
         for own in (run_folder, run_folder / LANDMARKS):
-            for checkpoint in own.glob("checkpoints/*.ckpt"):
-                checkpoint.unlink()
+            remove_checkpoints(own)
 
     return finished(run_folder / DETECTOR, lessons), run_folder
 

@@ -4,9 +4,9 @@ Positions are complex numbers, x + iy: a product then turns and scales them. NaN
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from math import sqrt
+from math import prod, sqrt
 from typing import NamedTuple, TypeVar
 
 import numpy as np
@@ -30,6 +30,8 @@ HARMLESS = 0.2  # radians, or a share of the size, by which the training varies 
 IN_PLACE = 0.9  # share of the labels that one crop holds, if their subject stays in place
 USUAL_TURN = 0.5  # radians, or a share of the size, beyond which the camera of such a subject has moved
 SIDE_STEP = 16  # px; the sides of a crop are multiples of this
+CELL_PX = 4  # of the net's heatmaps
+FEWEST_PIXELS = 12000  # to which a crop is reduced for an imprecise net
 
 
 class Pose(NamedTuple):
@@ -257,10 +259,25 @@ def with_crop(body: Body, animals: Complex[np.ndarray, "K P"], limits: CropLimit
     if len(body.shape) == 1:  # its surroundings are all there is to see
         sides = np.full(2, body.length)
     zoom = min(max(1.0, limits.min_length / body.length), sqrt(limits.max_pixels / sides.prod()))
+    return zoomed(replace(body, shape=body.shape - complex(*(low + high) / 2)), zoom, sides)
+
+
+def zoom_for(body: Body, error_px: float) -> float:
+    """By how much to reduce a crop, so that its cells are no finer than the net's error in the frame.
+
+    Finer cells locate nothing better, and each of them sees less of its surroundings.
+    """
+    zoom = CELL_PX * abs(body.turn) / error_px
+    return min(1.0, max(zoom, sqrt(FEWEST_PIXELS / prod(body.size))))
+
+
+def zoomed(body: Body, zoom: float, sides: Iterable[float] | None = None) -> Body:
+    """The body and its crop at another size. ``sides`` replace the crop's width and height before that."""
+    sides = body.size[::-1] if sides is None else sides
     width, height = (SIDE_STEP * max(2, round(side * zoom / SIDE_STEP)) for side in sides)
     return replace(
         body,
-        shape=(body.shape - complex(*(low + high) / 2)) * zoom,
+        shape=body.shape * zoom,
         size=(height, width),
         length=body.length * zoom,
         turn=body.turn / zoom,

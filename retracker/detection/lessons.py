@@ -33,6 +33,11 @@ class Lesson:
     earlier: Detector | None
     origins: Origins
 
+    @property
+    def is_in_place(self) -> bool:
+        """Whether it is of a subject that stays in one place, and not of landmarks."""
+        return self.body.place is not None and self.labels.individuals != (NO_ANIMAL,)
+
 
 def lessons_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimits) -> list[Lesson]:
     """That of the animals, with all remarks, and that of the landmarks if they have enough labels.
@@ -84,10 +89,11 @@ def body_of_landmarks(lesson: Lesson) -> Body:
 def with_habits(learnt: Detector, lesson: Lesson) -> Detector:
     """Give a detector what its labels say of its animals beside the net: place, heading and postures."""
     body = replace(learnt.body, place=lesson.body.place, has_heading=lesson.body.has_heading)
-    if learnt.report is None or lesson.labels.individuals == (NO_ANIMAL,):
+    if not lesson.is_in_place:
         return replace(learnt, body=body)
     animals = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
-    return replace(learnt, body=body, postures=learn_postures(animals, body, learnt.report))
+    earlier = None if lesson.earlier is None else lesson.earlier.postures
+    return replace(learnt, body=body, postures=learn_postures(animals, body, learnt.report, earlier))
 
 
 def edges_of(lessons: list[Lesson], learnt: Detector) -> Edges:

@@ -70,10 +70,17 @@ class Postures:
         return (factors[..., 0] @ modes).reshape(offsets.shape)
 
 
-def learn_postures(animals: Complex[np.ndarray, "K P"], body: Body, report: Report) -> Postures | None:
-    """Those of a subject that stays in place, and is therefore always seen from one side; else None."""
-    errors_px = [error for error in report.median_px if error > 0]
-    if body.place is None or not errors_px:
+def learn_postures(
+    animals: Complex[np.ndarray, "K P"], body: Body, report: Report | None, earlier: Postures | None = None
+) -> Postures | None:
+    """Those of a subject that is always seen from one side; None if the net's error is not known.
+
+    A net that goes on from an ``earlier`` one errs no more: its report is only of the new, hard frames.
+    """
+    noises = [] if earlier is None else [earlier.noise]
+    if report is not None and report.usual_px is not None:
+        noises.append(NOISE_SHARE * report.usual_px / (body.length * abs(body.turn)))
+    if not noises:
         return None
     aligned = as_xy(np.array([body.pose_of(one).to_crop(one) for one in animals]) / body.length)
     aligned[np.isnan(aligned).any(-1)] = np.nan
@@ -84,5 +91,5 @@ def learn_postures(animals: Complex[np.ndarray, "K P"], body: Body, report: Repo
     return Postures(
         mean=mean,
         modes=(deviations[:, None] * directions)[:MAX_MODES].reshape(-1, *mean.shape),
-        noise=NOISE_SHARE * float(np.median(errors_px)) / (body.length * abs(body.turn)),
+        noise=min(noises),
     )

@@ -47,6 +47,12 @@ class Report:
     videos: tuple[str, ...] = ()
 
     @property
+    def usual_px(self) -> float | None:
+        """The median error of the median part; None if no part was found."""
+        errors = [error for error in self.median_px if error > 0]
+        return float(np.median(errors)) if errors else None
+
+    @property
     def caveat(self) -> str:
         """What was held out, and what the errors therefore say about other videos."""
         if self.videos:

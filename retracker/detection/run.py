@@ -1,7 +1,8 @@
 """The training of one body's net.
 
 There are two rounds on one schedule. The first leaves some labelled frames out, and ends with a report on
-them. The second learns from all.
+them. The second learns from all. For a subject in place whose crop has proved too fine, the second begins the
+schedule again, with a new net in a reduced crop.
 """
 
 import json
@@ -14,12 +15,14 @@ import pytorch_lightning as pl
 import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig
+from torch import nn
 
 from retracker.checkpoint import build_net, fill, load, load_backbone_weights, read_weights
 from retracker.checkpoint.files import steps_of
 from retracker.configuration import to_dict
 from retracker.data.datamodule import StreamModule, collate_clips
 from retracker.data.stream import TrainingStream
+from retracker.detection.body import zoom_for, zoomed
 from retracker.detection.conditions import conditions_of
 from retracker.detection.crops import Image
 from retracker.detection.detector import Detector
@@ -49,6 +52,7 @@ from retracker.training.resume import checkpoint_to_resume
 
 REPORT, PICTURE = "held_out.json", "held_out.png"
 SPREADING_SHARE = 0.1  # of the progress, which the tracker's labelling takes
+WORTH_A_START = 0.8  # zoom, below which all steps take less time than the rest would in the full crop
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,16 +77,16 @@ class Run:
     def __init__(self, cfg: DictConfig, lesson: Lesson, listener: Listener) -> None:
         labels, body, earlier = lesson.labels, lesson.body, lesson.earlier
         self.cfg, self.labels, self.body, self.earlier, self.listener = cfg, labels, body, earlier, listener
+        self.may_zoom = lesson.is_in_place and earlier is None
         self.folder = Path(cfg.paths.output_dir)
         self.settings = settings_of(to_dict(cfg).get("thresholds") or {})
         self.resume = checkpoint_to_resume(cfg)
         if self.resume is not None:
             listener.inform(f"going on from step {steps_of(Path(self.resume))} of {cfg.total_steps}")
-        self.net = build_net(to_dict(cfg.model), cfg.pretrained, Path(cfg.paths.cache_dir))
+        self.net = self.new_net(is_pretrained=earlier is None and self.resume is None)
         if earlier is not None:
             fill(self.net, adapted_weights(earlier, lesson.origins), "the earlier detector")
-        elif self.resume is None:
-            load_backbone_weights(self.net, cfg.pretrained, Path(cfg.paths.cache_dir))
+        self.share_before = SPREADING_SHARE  # of the progress, at the first step
 
         keep_freed_memory()
         self.tracker = load(cfg.data.tracker)
@@ -93,6 +97,13 @@ class Run:
         self.examples += model_labelled(
             self.tracker, labels, body, cfg.data.tracked_frames, self.spread_so_far
         )
+
+    def new_net(self, *, is_pretrained: bool) -> nn.Module:
+        cfg = self.cfg
+        net = build_net(to_dict(cfg.model), cfg.pretrained, Path(cfg.paths.cache_dir))
+        if is_pretrained:
+            load_backbone_weights(net, cfg.pretrained, Path(cfg.paths.cache_dir))
+        return net
 
     def spread_so_far(self, share: float) -> None:
         if self.resume is None:  # a continued run starts at its step, or its time left would be too short
@@ -109,11 +120,19 @@ class Run:
             self.assess(
                 self.trained(others, held_out, max(1, round(cfg.first_round * cfg.total_steps))), held_out
             )
-        detector = self.trained(self.examples, [], cfg.total_steps)
         if not held_out:
-            return detector
+            return self.trained(self.examples, [], cfg.total_steps)
         stored = json.loads((self.folder / REPORT).read_text(encoding="utf-8"))
-        return replace(detector, report=Report(**stored))
+        if "zoom" in stored:
+            self.reduce_crop(stored.pop("zoom"))
+        return replace(self.trained(self.examples, [], cfg.total_steps), report=Report(**stored))
+
+    def reduce_crop(self, zoom: float) -> None:
+        """Give the second round its own crop and net. A net that has learnt the finer crop gains little."""
+        self.body = zoomed(self.body, zoom)
+        self.share_before += (1 - self.share_before) * self.cfg.first_round
+        torch.default_generator.manual_seed(self.cfg.seed)  # as in a run that was stopped here
+        self.net = self.new_net(is_pretrained=self.resume is None)
 
     def trained(self, examples: list[Example], held_out: list[LabelledFrame], steps: int) -> Detector:
         """The detector after the run has reached a step, with its averaged weights."""
@@ -162,7 +181,7 @@ class Run:
         module = instantiate(cfg.module, _convert_="all")(net=net, net_config=to_dict(cfg.model))
         callbacks = [instantiate(callback, _convert_="all") for callback in cfg.callbacks.values()]
         (checkpoints,) = (each for each in callbacks if isinstance(each, Checkpoints))
-        callbacks.append(Telling(self.listener, checkpoints, cfg.total_steps))
+        callbacks.append(Telling(self.listener.between(self.share_before, 1.0), checkpoints, cfg.total_steps))
         trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
         fit_interruptibly(trainer, module, data, self.resume)
         if checkpoints.signalled:
@@ -185,9 +204,23 @@ class Run:
             points = torch.view_as_complex(result.tracks[0]).numpy()
             trials.append(matched(frame, points.reshape(shape), result.visible.numpy().reshape(shape)))
         write_image(self.folder / PICTURE, picture_of(trials, self.body))
-        write_text(
-            self.folder / REPORT, json.dumps(asdict(report_of(trials, detector.parts, self.held_out_videos)))
-        )
+        self.end_first_round(report_of(trials, detector.parts, self.held_out_videos))
+
+    def end_first_round(self, report: Report) -> None:
+        """Store the report, and the zoom of the second round if that starts again."""
+        stored = asdict(report)
+        zoom = zoom_for(self.body, report.usual_px) if self.may_zoom and report.usual_px else 1.0
+        if zoom < WORTH_A_START:
+            self.listener.inform("starting again in a smaller crop, as the errors are larger than its detail")
+            stored["zoom"] = zoom
+            remove_checkpoints(self.folder)  # first, so that none of the full crop lies beside a stored zoom
+            self.resume = None
+        write_text(self.folder / REPORT, json.dumps(stored))
+
+
+def remove_checkpoints(folder: Path) -> None:
+    for checkpoint in folder.glob("checkpoints/*.ckpt"):
+        checkpoint.unlink()
 
 
 class Telling(pl.Callback):
@@ -197,7 +230,5 @@ class Telling(pl.Callback):
         self.listener, self.checkpoints, self.total_steps = listener, checkpoints, total_steps
 
     def on_train_batch_end(self, trainer: pl.Trainer, *_: object) -> None:
-        self.listener.progress(
-            SPREADING_SHARE + (1 - SPREADING_SHARE) * trainer.global_step / self.total_steps
-        )
+        self.listener.progress(trainer.global_step / self.total_steps)
         self.checkpoints.signalled |= bool(self.listener.stop())

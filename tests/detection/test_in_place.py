@@ -2,17 +2,20 @@
 
 import json
 from dataclasses import replace
+from math import prod
+from unittest import mock
 
 import numpy as np
 import pytest
 import rendered_tasks
+import torch
 from beetles import QUICK, parts_at, walk
 from safetensors import safe_open
 from safetensors.torch import load_file, save_file
 
 import retracker
 from retracker import learning
-from retracker.detection.body import CropLimits, Pose, learn_body, with_place
+from retracker.detection.body import CropLimits, Pose, learn_body, with_place, zoom_for, zoomed
 from retracker.detection.decoding import Candidates
 from retracker.detection.postures import Postures, learn_postures
 from retracker.detection.report import Report
@@ -67,6 +70,18 @@ def test_a_look_starts_at_the_usual_turn_unless_the_camera_has_turned(angle, exp
     assert (crop.centre, np.angle(crop.turn / body.turn)) == pytest.approx((9j, expected))
 
 
+@pytest.mark.parametrize(("error_px", "zoom"), [(1.0, 1.0), (10.0, 0.8), (90.0, 0.5)])
+def test_cells_grow_to_the_error_of_the_net_until_the_crop_has_its_fewest_pixels(error_px, zoom):
+    body = replace(body_of(LEVER), size=(200, 240), turn=2j)
+    assert zoom_for(body, error_px) == pytest.approx(zoom)
+
+
+def test_a_reduced_crop_has_the_parts_at_the_same_places_of_the_frame():
+    body = body_of(SWAYING)
+    full, half = (one.pose_of(SWAYING[0]).to_frame(one.shape) for one in (body, zoomed(body, 0.5)))
+    assert half == pytest.approx(full)
+
+
 def nearest(postures, points, confidence):
     """Apply postures to one animal of length 1, whose only candidates are its points."""
     points, confidence = np.array([[points]], complex), np.array([[confidence]], float)
@@ -116,6 +131,15 @@ def test_postures_have_the_variance_of_each_part_in_the_frames_that_label_it():
     assert (modes**2).sum((0, 2)) == pytest.approx(np.nanvar(aligned, axis=0))
 
 
+@pytest.mark.parametrize(("median_px", "noise"), [(None, 0.01), (900.0, 0.01), (1.0, 0.005)])
+def test_a_net_that_goes_on_keeps_its_postures_and_errs_no_more(median_px, noise):
+    body = replace(body_of(LEVER), length=100.0, turn=1 + 0j)
+    report = median_px and Report(
+        frames=(), parts=(), labelled=(), found=(), median_px=(median_px,), worst_px=()
+    )
+    assert learn_postures(LEVER, body, report, sliding(0.01)).noise == pytest.approx(noise)
+
+
 @pytest.fixture(scope="module")
 def file(tmp_path_factory):
     folder = tmp_path_factory.mktemp("lever")
@@ -130,6 +154,56 @@ def test_a_hand_and_a_lever_are_found_wherever_the_camera_is(file, shift):
     clip = rendered_tasks.filmed(rendered_tasks.lever, range(0, 60, 2), shift)
     errors, shown = rendered_tasks.tracked(retracker.read_detector(file), clip)
     assert (shown & (errors < 8)).mean() > 0.8  # a small net, with cells of 7 pixels
+
+
+@pytest.fixture(scope="module")
+def learn_imprecisely(file):
+    """Learns the lever in a large crop, and reports an error of many cells."""
+
+    def learn(**options):
+        with mock.patch.object(Report, "usual_px", 50.0):
+            return retracker.learn(
+                file.parent, overrides=[*QUICK, "data.batch_size=1", "total_steps=6"], **options
+            )
+
+    return learn
+
+
+@pytest.fixture(scope="module")
+def restarted(learn_imprecisely):
+    shares = []
+    return learn_imprecisely(progress=shares.append), shares
+
+
+def test_an_imprecise_net_starts_again_in_a_reduced_crop(restarted):
+    assert prod(restarted[0].body.size) == pytest.approx(12000, rel=0.2)
+
+
+def test_the_progress_of_a_run_that_starts_again_never_falls(restarted):
+    _, shares = restarted
+    assert shares == sorted(shares) and shares[-1] == 1
+
+
+def test_a_run_that_is_stopped_after_starting_again_goes_on_to_the_same_detector(
+    learn_imprecisely, restarted, tmp_path
+):
+    with pytest.raises(InterruptedError):
+        learn_imprecisely(folder=tmp_path, stop=lambda: any(tmp_path.glob("*/held_out.json")))
+    continued, unbroken = learn_imprecisely(folder=tmp_path), restarted[0]
+    assert continued.body.size == unbroken.body.size
+    torch.testing.assert_close(continued.net.state_dict(), unbroken.net.state_dict(), rtol=0, atol=0)
+
+
+def test_a_second_round_that_began_in_the_full_crop_ends_in_it(learn_imprecisely, tmp_path):
+    with mock.patch("retracker.detection.run.WORTH_A_START", 0.0), pytest.raises(InterruptedError):
+        learn_imprecisely(folder=tmp_path, stop=lambda: any(tmp_path.glob("*/held_out.json")))
+    assert prod(learn_imprecisely(folder=tmp_path).body.size) > 20000
+
+
+def test_learning_again_from_the_same_labels_keeps_the_crop_and_the_postures(file):
+    earlier = retracker.read_detector(file)
+    again = retracker.learn(file.parent, earlier=earlier, overrides=[*QUICK, "total_steps=2"])
+    assert (again.body.size, again.postures.noise) == (earlier.body.size, earlier.postures.noise)
 
 
 def test_a_finished_run_of_an_earlier_release_gets_its_place_and_postures(file, tmp_path):
