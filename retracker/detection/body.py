@@ -263,7 +263,7 @@ def with_crop(body: Body, animals: Complex[np.ndarray, "K P"], limits: CropLimit
 
 
 def zoom_for(body: Body, error_px: float) -> float:
-    """By how much to reduce a crop, so that its cells are no finer than the net's error in the frame.
+    """The factor, at most 1, at which a crop's cells are no finer than the net's error in the frame.
 
     Finer cells locate nothing better, and each of them sees less of its surroundings.
     """

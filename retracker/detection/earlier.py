@@ -218,6 +218,7 @@ def adapted_body(
     aligned = np.array([kept.pose_of(animal[is_kept]).to_crop(animal) for animal in animals])
     shape = np.where(is_kept, body.shape[origins], np.nan_to_num(known_mean(aligned)))
     rigidity = np.where(is_kept, body.rigidity[origins], kept.rigidity.min())
+    limits = replace(limits, min_length=min(limits.min_length, round(body.length)))  # a reduced crop stays so
     return with_crop(replace(kept, shape=shape, rigidity=rigidity), animals, limits)
 
 

@@ -92,8 +92,9 @@ def with_habits(learnt: Detector, lesson: Lesson) -> Detector:
     if not lesson.is_in_place:
         return replace(learnt, body=body)
     animals = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
-    earlier = None if lesson.earlier is None else lesson.earlier.postures
-    return replace(learnt, body=body, postures=learn_postures(animals, body, learnt.report, earlier))
+    earlier = lesson.earlier or learnt
+    postures = learn_postures(animals, body, learnt.report or earlier.report, earlier.postures)
+    return replace(learnt, body=body, postures=postures)
 
 
 def edges_of(lessons: list[Lesson], learnt: Detector) -> Edges:

@@ -52,7 +52,8 @@ from retracker.training.resume import checkpoint_to_resume
 
 REPORT, PICTURE = "held_out.json", "held_out.png"
 SPREADING_SHARE = 0.1  # of the progress, which the tracker's labelling takes
-WORTH_A_START = 0.8  # zoom, below which all steps take less time than the rest would in the full crop
+WORTH_A_START = 0.8  # the zoom below which learning starts again; the cheaper steps make up for the lost ones
+FEWEST_FOUND = 12  # held-out points, whose errors may decide that
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -131,6 +132,8 @@ class Run:
         """Give the second round its own crop and net. A net that has learnt the finer crop gains little."""
         self.body = zoomed(self.body, zoom)
         self.share_before += (1 - self.share_before) * self.cfg.first_round
+        if "version" in (self.cfg.logger or ()):  # its curves begin at step 0, beside those of the first net
+            self.cfg.logger.version = f"{self.cfg.logger.version}-reduced"
         torch.default_generator.manual_seed(self.cfg.seed)  # as in a run that was stopped here
         self.net = self.new_net(is_pretrained=self.resume is None)
 
@@ -209,7 +212,8 @@ class Run:
     def end_first_round(self, report: Report) -> None:
         """Store the report, and the zoom of the second round if that starts again."""
         stored = asdict(report)
-        zoom = zoom_for(self.body, report.usual_px) if self.may_zoom and report.usual_px else 1.0
+        error_px = report.usual_px if self.may_zoom and sum(report.found) >= FEWEST_FOUND else None
+        zoom = 1.0 if error_px is None else zoom_for(self.body, error_px)
         if zoom < WORTH_A_START:
             self.listener.inform("starting again in a smaller crop, as the errors are larger than its detail")
             stored["zoom"] = zoom
@@ -220,7 +224,7 @@ class Run:
 
 def remove_checkpoints(folder: Path) -> None:
     for checkpoint in folder.glob("checkpoints/*.ckpt"):
-        checkpoint.unlink()
+        checkpoint.unlink(missing_ok=True)  # the process of another device may be faster
 
 
 class Telling(pl.Callback):

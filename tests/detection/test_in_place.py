@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from math import prod
+from types import SimpleNamespace
 from unittest import mock
 
 import numpy as np
@@ -15,8 +16,10 @@ from safetensors.torch import load_file, save_file
 
 import retracker
 from retracker import learning
+from retracker.detection import run
 from retracker.detection.body import CropLimits, Pose, learn_body, with_place, zoom_for, zoomed
 from retracker.detection.decoding import Candidates
+from retracker.detection.earlier import NEW, adapted_body
 from retracker.detection.postures import Postures, learn_postures
 from retracker.detection.report import Report
 
@@ -80,6 +83,12 @@ def test_a_reduced_crop_has_the_parts_at_the_same_places_of_the_frame():
     body = body_of(SWAYING)
     full, half = (one.pose_of(SWAYING[0]).to_frame(one.shape) for one in (body, zoomed(body, 0.5)))
     assert half == pytest.approx(full)
+
+
+def test_a_further_part_does_not_enlarge_a_reduced_body():
+    body = zoomed(body_of(SWAYING[:, :3]), 0.5)
+    further = adapted_body(body, np.array([0, 1, 2, NEW]), SWAYING, LIMITS)
+    assert further.length == pytest.approx(body.length, abs=0.5)
 
 
 def nearest(postures, points, confidence):
@@ -160,8 +169,11 @@ def test_a_hand_and_a_lever_are_found_wherever_the_camera_is(file, shift):
 def learn_imprecisely(file):
     """Learns the lever in a large crop, and reports an error of many cells."""
 
-    def learn(**options):
-        with mock.patch.object(Report, "usual_px", 50.0):
+    def learn(fewest_found=0, **options):
+        with (
+            mock.patch.object(Report, "usual_px", 50.0),
+            mock.patch.object(run, "FEWEST_FOUND", fewest_found),
+        ):
             return retracker.learn(
                 file.parent, overrides=[*QUICK, "data.batch_size=1", "total_steps=6"], **options
             )
@@ -170,18 +182,22 @@ def learn_imprecisely(file):
 
 
 @pytest.fixture(scope="module")
-def restarted(learn_imprecisely):
-    shares = []
-    return learn_imprecisely(progress=shares.append), shares
+def restarted(learn_imprecisely, tmp_path_factory):
+    shares, folder = [], tmp_path_factory.mktemp("restarted")
+    detector = learn_imprecisely(progress=shares.append, folder=folder)
+    return SimpleNamespace(detector=detector, shares=shares, folder=folder)
 
 
 def test_an_imprecise_net_starts_again_in_a_reduced_crop(restarted):
-    assert prod(restarted[0].body.size) == pytest.approx(12000, rel=0.2)
+    assert prod(restarted.detector.body.size) == pytest.approx(12000, rel=0.2)
 
 
 def test_the_progress_of_a_run_that_starts_again_never_falls(restarted):
-    _, shares = restarted
-    assert shares == sorted(shares) and shares[-1] == 1
+    assert restarted.shares == sorted(restarted.shares) and restarted.shares[-1] == 1
+
+
+def test_the_two_nets_of_such_a_run_have_curves_of_their_own(restarted):
+    assert len({path.parent for path in restarted.folder.rglob("events.*")}) == 2
 
 
 def test_a_run_that_is_stopped_after_starting_again_goes_on_to_the_same_detector(
@@ -189,20 +205,24 @@ def test_a_run_that_is_stopped_after_starting_again_goes_on_to_the_same_detector
 ):
     with pytest.raises(InterruptedError):
         learn_imprecisely(folder=tmp_path, stop=lambda: any(tmp_path.glob("*/held_out.json")))
-    continued, unbroken = learn_imprecisely(folder=tmp_path), restarted[0]
+    continued, unbroken = learn_imprecisely(folder=tmp_path), restarted.detector
     assert continued.body.size == unbroken.body.size
     torch.testing.assert_close(continued.net.state_dict(), unbroken.net.state_dict(), rtol=0, atol=0)
 
 
 def test_a_second_round_that_began_in_the_full_crop_ends_in_it(learn_imprecisely, tmp_path):
-    with mock.patch("retracker.detection.run.WORTH_A_START", 0.0), pytest.raises(InterruptedError):
-        learn_imprecisely(folder=tmp_path, stop=lambda: any(tmp_path.glob("*/held_out.json")))
+    with pytest.raises(InterruptedError):
+        learn_imprecisely(
+            fewest_found=99, folder=tmp_path, stop=lambda: any(tmp_path.glob("*/held_out.json"))
+        )
     assert prod(learn_imprecisely(folder=tmp_path).body.size) > 20000
 
 
-def test_learning_again_from_the_same_labels_keeps_the_crop_and_the_postures(file):
+@pytest.mark.parametrize("lost", ["report", "postures"])
+def test_learning_again_from_the_same_labels_keeps_the_crop_and_the_postures(file, lost):
     earlier = retracker.read_detector(file)
-    again = retracker.learn(file.parent, earlier=earlier, overrides=[*QUICK, "total_steps=2"])
+    given = replace(earlier, **{lost: None})
+    again = retracker.learn(file.parent, earlier=given, overrides=[*QUICK, "total_steps=2"])
     assert (again.body.size, again.postures.noise) == (earlier.body.size, earlier.postures.noise)
 
 
