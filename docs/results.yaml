@@ -209,18 +209,18 @@ detector:
   method: >-
     retracker.learn with its defaults on each task's project, then retracker.track on its test videos, with a look at every frame; one run for each seed;
     a task is the mean of its videos. Minutes are processor time, with the other core busy
-  machine: one shared core of an Intel Xeon at 2.0 GHz; the scores of the paws, the two mice, the tongue and the court on an AMD EPYC
+  machine: one core of an AMD EPYC
   columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn, right / wrong with seed 1]
   rows:
-    - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 5.0, "98.7 / 0.0"]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 92.9, 1.4, 0.1, 8.7, "91.8 / 1.6"]
-    - ["horses' legs, on three other horses", 12, 85.2, 2.2, 0.4, 10.6, "82.8 / 4.0"]
-    - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.4, 1.2, 6.0, "92.9 / 2.3"]
-    - ["two mice, in the next 400 frames", 10, 77.0, 11.4, 5.5, 10.9, "76.0 / 11.5"]
-    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 65.3, 1.6, 0.0, 6.0, "74.7 / 3.3"]
-    - ["a tongue in ultrasound, in 100 other stills", 20, 73.8, 4.2, 0.6, 8.5, "72.9 / 5.8"]
-    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 4.4, 0.0, 9.9, "93.3 / 4.4"]
-    - [mean, "", 84.9, 3.5, 1.0, 8.2, "85.4 / 4.1"]
+    - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 3.1, "98.8 / 0.0"]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 92.9, 1.4, 0.1, 5.9, "91.8 / 1.6"]
+    - ["horses' legs, on three other horses", 12, 85.5, 2.5, 0.4, 6.7, "82.9 / 4.1"]
+    - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.3, 1.1, 3.9, "93.0 / 2.2"]
+    - ["two mice, in the next 400 frames", 10, 77.0, 11.4, 5.5, 6.4, "76.0 / 11.5"]
+    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 75.5, 3.3, 0.0, 4.2, "70.2 / 8.6"]
+    - ["a tongue in ultrasound, in 100 other stills", 20, 76.4, 3.6, 1.1, 4.1, "78.1 / 3.9"]
+    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 4.4, 0.0, 5.9, "93.3 / 4.4"]
+    - [mean, "", 86.5, 3.6, 1.0, 5.0, "85.5 / 4.5"]
 
 detector_rendered:
   method: tools/rendered_tasks.py; one run
@@ -250,13 +250,13 @@ detector_speed:
 
 detector_skipping:
   method: retracker track with its defaults and the detectors of the first seed, scored like detector; one run
-  machine: Intel Xeon, 2.0 GHz
+  machine: AMD EPYC
   columns: [task, right, wrong]
   rows:
-    - [a mouse in an open field, 99.1, 0.0]
-    - [horses' legs, 85.0, 2.4]
-    - [two flies with legs, 92.8, 2.4]
-    - [two mice, 77.9, 11.4]
+    - [a mouse in an open field, 99.2, 0.0]
+    - [horses' legs, 84.2, 3.0]
+    - [two flies with legs, 92.9, 2.3]
+    - [two mice, 76.4, 11.6]
 
 deeplabcut:
   method: >-
