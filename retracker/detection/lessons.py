@@ -92,8 +92,10 @@ def with_habits(learnt: Detector, lesson: Lesson) -> Detector:
     if not lesson.is_in_place:
         return replace(learnt, body=body)
     animals = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
-    earlier = lesson.earlier or learnt
-    postures = learn_postures(animals, body, learnt.report or earlier.report, earlier.postures)
+    if (earlier := lesson.earlier) is None:
+        postures = learn_postures(animals, body, learnt.report)
+    else:  # without a new labelled frame, it has no report of its own
+        postures = learn_postures(animals, body, learnt.report or earlier.report, earlier.postures)
     return replace(learnt, body=body, postures=postures)
 
 

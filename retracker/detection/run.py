@@ -52,8 +52,8 @@ from retracker.training.resume import checkpoint_to_resume
 
 REPORT, PICTURE = "held_out.json", "held_out.png"
 SPREADING_SHARE = 0.1  # of the progress, which the tracker's labelling takes
-WORTH_A_START = 0.8  # the zoom below which learning starts again; the cheaper steps make up for the lost ones
-FEWEST_FOUND = 12  # held-out points, whose errors may decide that
+WORTH_A_START = 0.8  # the zoom below which learning starts again, in about the same total time
+FEWEST_FOUND = 12  # held-out points that must be found, so that no stray one decides the zoom
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -215,7 +215,7 @@ class Run:
         error_px = report.usual_px if self.may_zoom and sum(report.found) >= FEWEST_FOUND else None
         zoom = 1.0 if error_px is None else zoom_for(self.body, error_px)
         if zoom < WORTH_A_START:
-            self.listener.inform("starting again in a smaller crop, as the errors are larger than its detail")
+            self.listener.inform("the held-out errors are large: starting again at a lower resolution")
             stored["zoom"] = zoom
             remove_checkpoints(self.folder)  # first, so that none of the full crop lies beside a stored zoom
             self.resume = None
