@@ -52,6 +52,8 @@ from retracker.overrides import (
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
 CONFIGS_GROUP = "retracker.configs"  # entry points: folders of yaml files in other packages
 EVERY = "benchmark=all"  # of eval: each benchmark whose data are there
+# Only some models state this key. Hydra would refuse the plus for those, and so the command of a stored run.
+ADDED_OR_SET = "+model.coarse.feature_scale="
 # Groups that are not in a command's defaults list: those within another group, and with a plus those that
 # have to be added.
 NESTED_GROUPS = MappingProxyType(
@@ -128,6 +130,7 @@ def compose_config(name: str, overrides: Sequence[str], *, strict: bool = False)
     tracking = "tracking." if name == "eval" else "model.tracking."
     # The settings of the stages are not repeated in yaml; users need not know that they add a key.
     overrides = [f"++{word}" if word.startswith(tracking) else word for word in overrides]
+    overrides = [f"+{word}" if word.startswith(ADDED_OR_SET) else word for word in overrides]
     if any(word.startswith("-") for word in overrides):
         raise HelpAsked(_help(name, overrides))
     cfg = _compose_checked(name, overrides, strict=strict)

@@ -222,3 +222,25 @@ def test_a_planted_key_without_an_effect_is_found():
 @pytest.mark.parametrize("model", ["tiny", "small", "base"])
 def test_a_command_line_of_version_0_2_can_still_add_peaks(model):
     assert compose_config("train", [f"model={model}", "+model.refiner.peaks=true"]).model.refiner.peaks
+
+
+@pytest.mark.parametrize(
+    ("words", "scale"),
+    [
+        ("+experiment=small", 11.3),
+        ("+experiment=tracking model=small", 11.3),
+        ("+experiment=joint model=small", 11.3),
+        ("+experiment=small_cpu_long", 11.3),
+        ("+experiment=small_cpu_long model=base", 16.0),
+        ("+experiment=small_cpu", 1.0),  # as the model card has measured these two
+        ("+experiment=small_cpu model=base", 16.0),
+    ],
+)
+def test_the_feature_scale_comes_with_the_model(words, scale):
+    assert composed("train", *words.split()).model.coarse.feature_scale == scale
+
+
+@pytest.mark.parametrize("model", ["tiny", "small"])
+def test_a_command_line_of_version_0_7_can_still_add_a_feature_scale(model):
+    cfg = compose_config("train", [f"model={model}", "+model.coarse.feature_scale=4.0"], strict=True)
+    assert cfg.model.coarse.feature_scale == 4.0

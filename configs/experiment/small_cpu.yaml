@@ -4,7 +4,7 @@ defaults:
   - /dataset@data.train.sprites: sprites
   - /dataset@data.train.long: sprites
   - /dataset@data.train.arena: arena
-  - override /model: small
+  - override /model: small_unscaled
   - override /data: synthetic
   - override /transform@data.transform: worn
   - override /optim@module.optimisation: soap

@@ -4,6 +4,7 @@
 defaults:
   - small_cpu
   - /dataset@data.train.wide: sprites
+  - override /model: small
   - override /transform@data.transform: occluded
   - _self_
 
@@ -17,8 +18,6 @@ data:
     arena: {num_frames: 8}
   weights: {sprites: 5.0, long: 1.5, wide: 1.2, arena: 0.8, synthetic: 1.5}
   val: {length: 8}
-model:
-  coarse: {feature_scale: 11.3} # sqrt(channels), as in model=base
 module:
   ema_decay: 0.997
   supervision: {forced_writes_until: 200}

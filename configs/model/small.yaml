@@ -9,6 +9,7 @@ coarse:
   level: 1
   heads: 4
   blocks: 3
+  feature_scale: 11.3 # sqrt(channels), as in model=base
   dustbin_start: 6.0 # this level is standardised, so its cosines are lower than those of XFeat
 memory: {context: 16}
 refiner:

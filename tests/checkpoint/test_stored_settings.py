@@ -171,8 +171,9 @@ def test_of_stages_a_file_can_name_only_nets(tiny, target):
         build_net(tiny.config | {"verifier": {"_target_": f"retracker.{target}"}})
 
 
-def test_base_of_version_12_goes_on_training_with_the_features_that_it_learnt_on():
-    model = model_of("model=base")
+@pytest.mark.parametrize("name", ["small", "base"])
+def test_weights_without_a_feature_scale_go_on_training_with_the_features_that_they_learnt_on(name):
+    model = model_of(f"model={name}")
     old = model | {"coarse": {key: x for key, x in model["coarse"].items() if key != "feature_scale"}}
     assert config_to_train(model, old) == config_to_train(old, {})
 
