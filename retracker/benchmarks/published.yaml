@@ -24,6 +24,8 @@ sources:
   pips2: {kind: official repository, where: "aharley/pips2, README"}
   cotracker: {kind: official repository, where: "facebookresearch/co-tracker, README"}
   cotracker_issue: {kind: issue thread, where: "facebookresearch/co-tracker, issue 134"}
+  cotracker_badja: {kind: issue thread,
+                    where: "facebookresearch/co-tracker, issue 46: a user's run of the released weights"}
   alltracker: {kind: official repository, where: "aharley/alltracker, README"}
   trackon: {kind: official repository, where: "gorkaydemir/track_on, README"}
   trackon_older: {kind: official repository, where: "gorkaydemir/track_on, README of an older branch"}
@@ -310,6 +312,11 @@ benchmarks:
       - {method: "Track-On2, DINOv3", year: 2025, values: [61.7], online: frame, depends: true, source: [trackon_older],
          licence: MIT}
       - {method: Track-On-R, year: 2026, values: [67.3], online: frame, depends: true, source: [trackon], licence: MIT}
+  badja:
+    metrics: [delta_seg, delta_3px]
+    rows:
+      - {method: CoTracker, year: 2023, values: [64.6, 17.6], online: windows, source: [cotracker_badja],
+         licence: CC-BY-NC, note: the thread reports that these differ from the figures of the paper}
   kubric_val:
     none: "no list of published numbers was found: papers use this set to choose, not to compare"
   synthetic_val:

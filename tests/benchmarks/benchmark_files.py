@@ -1,5 +1,6 @@
 """Small benchmarks in exactly their public layouts."""
 
+import json
 import pickle
 from dataclasses import replace
 
@@ -9,6 +10,7 @@ import torch
 from layouts import dynamic_replica, egopoints, kubric, pointodyssey, tapvid
 from layouts.truth import rendered
 from pair_layouts import FRAMES, megadepth1500, rgb, scannet1500, still, write_jpg
+from PIL import Image
 from skimage import data
 
 from retracker.geometry.camera import turn_intrinsics, turn_pose
@@ -18,6 +20,9 @@ SHIFT = np.array([[1.0, 0.0, 6.0], [0.0, 1.0, 8.0], [0.0, 0.0, 1.0]])
 LIST = "yfcc_test_pairs_with_gt.txt"
 SCENES = ("buckingham_palace", "notre_dame_front_facade", "reichstag", "sacre_coeur")
 TURNS = [(a, b) for a in range(4) for b in range(4)]  # all ways in which two images may lie
+BADJA_VIDEOS = ("bear", "camel", "cows", "dog", "dog-agility", "horsejump-high", "horsejump-low")
+# By labelled frame: the side of the animal's square, and x of the two visible joints, in px at 384 x 512.
+BADJA_FRAMES = {2: (32, 128, 128), 4: (80, 128, 140), 5: (40, 140, 132)}
 
 
 def films():
@@ -57,6 +62,41 @@ def write_dynamic_replica(root):
 def write_pointodyssey(root):
     pointodyssey.write(root / "pointodyssey", films())
     (root / "pointodyssey/train").rename(root / "pointodyssey/test")
+
+
+def write_badja(root):
+    """Seven equal videos whose grey level is 20 times the frame's number, and the labels of an extra one."""
+    root = root / "BADJA"
+    (root / "joint_annotations").mkdir(parents=True)
+    extra = {"image_path": "extra_videos/tiger/rgb/0000.png"}
+    (root / "joint_annotations/tiger.json").write_text(json.dumps([extra]))
+    for video in BADJA_VIDEOS:
+        images, masks = (f"DAVIS/{kind}/Full-Resolution/{video}" for kind in ("JPEGImages", "Annotations"))
+        (root / masks).mkdir(parents=True)
+        for frame in range(7):
+            write_jpg(root / images / f"{frame:05d}.jpg", np.full((54, 96, 3), 20 * frame, np.uint8))
+        entries = []
+        for frame, (side, *places) in BADJA_FRAMES.items():
+            paths = {
+                "image_path": f"{images}/{frame:05d}.jpg",
+                "segmentation_path": f"{masks}/{frame:05d}.png",
+            }
+            write_davis_mask(root / paths["segmentation_path"], side // 4)
+            joints = np.zeros((37, 2), int)
+            joints[[8, 9]] = [[540, x * 1920 // 512] for x in places]
+            joints[34] = 100  # visible, but not one of the twenty
+            entries.append(paths | {"joints": joints.tolist(), "visibility": joints.any(1).tolist()})
+        (root / f"joint_annotations/{video}.json").write_text(json.dumps(entries))
+
+
+def write_davis_mask(path, side):
+    """A PNG of 128 x 96 with a palette: a red square, and a green rider."""
+    objects = np.zeros((96, 128), np.uint8)
+    objects[:side, :side] = 1
+    objects[50:, 50:] = 2
+    mask = Image.fromarray(objects)
+    mask.putpalette([0, 0, 0, 128, 0, 0, 0, 128, 0])
+    mask.save(path)
 
 
 def write_hpatches(root):
@@ -110,6 +150,7 @@ WRITERS = {  # by the name of the benchmark's yaml, and a variant
     "pointodyssey": write_pointodyssey,
     "egopoints": write_egopoints,
     "dynamic_replica": write_dynamic_replica,
+    "badja": write_badja,
     "megadepth1500": lambda root: megadepth1500.write(root, [still(17), still(5)]),
     "scannet1500": lambda root: scannet1500.write(root, [still(17), still(5)]),
     "yfcc": write_yfcc,

@@ -27,6 +27,7 @@ BENCHMARKS = {  # its title, its first item, and the number of its groups
     "pointodyssey": ("PointOdyssey, 384 x 512", "scene0", 0),
     "egopoints": ("EgoPoints, 384 x 512", "P01_00_start_15883_end_15890", 0),
     "dynamic_replica": ("Dynamic Replica", "009850-3_obj_source", 0),
+    "badja": ("BADJA", "bear", 0),
     "synthetic_val": ("synthetic_val, first few clips", "synthetic_val/easy-0", 3),
     "zoom_and_roll": ("zoom_and_roll, first frames", "zoom_in/0", 3),
     "synthetic_pose": (f"synthetic_pose ({LOFTR}), first few pairs", "easy/0", 3),

@@ -62,6 +62,11 @@ BROKEN = {
         ("scene0/anno.npz", b"broken", "anno.npz"),
     ],
     "egopoints": [("P01_00*/rgbs/*3.jpg", b"broken", "3.jpg: cannot be read as an image")],
+    "badja": [
+        ("bear.json", b"[{", "bear.json: is not json"),
+        ("bear/00003.jpg", b"broken", "00003.jpg: cannot be read as an image"),
+        ("bear/00004.png", b"broken", "00004.png: cannot be read as an image"),
+    ],
     "megadepth1500": [
         (INDEX, b"nonsense", f"{INDEX}: "),
         (INDEX, pickled(pair_infos=[1]), f"{INDEX}: "),
