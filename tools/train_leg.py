@@ -15,7 +15,7 @@ from itertools import count
 from math import inf
 from pathlib import Path
 
-from omegaconf import DictConfig
+from omegaconf import DictConfig, OmegaConf
 
 from retracker.commands.shell import check_folder, say
 from retracker.configuration import compose_config, quoted, run_command
@@ -28,6 +28,7 @@ from retracker.training.summary import TRACKER, read_record
 from retracker.training.weight_files import convert
 
 SCHEDULE = "module.optimisation.schedule"
+FORCED_WRITES = "module.supervision.forced_writes_until"
 CLOCK = "retracker.training.clock.ByTheClock"
 FIRST_WARMUP = 0.1  # share of the first leg, whose layers are random
 LATER_WARMUP = 0.04  # only the optimiser's moments are new
@@ -146,13 +147,28 @@ def overrides_of_leg(args: Namespace, cfg: DictConfig, legs: Sequence[dict]) -> 
         overrides.append(f"{SCHEDULE}.final=1.0")
     if legs:
         num_steps = sum(leg["steps"] for leg in legs)
-        forced_until = max(0, cfg.module.supervision.forced_writes_until - num_steps)
         overrides += [
             f"ckpt={quoted(args.weights)}",
             "ckpt_skip=[]",
             f"seed={cfg.seed + len(legs)}",  # new clips
-            f"module.supervision.forced_writes_until={forced_until}",
+            *continued_schedules(cfg, num_steps),
         ]
+    return overrides
+
+
+def continued_schedules(cfg: DictConfig, num_steps: int) -> list[str]:
+    """The settings that name a step of the whole training, for a leg whose step 0 comes after ``num_steps``.
+
+    The average of the weights warms up anew: a leg that is shorter than its span would lose what it learns.
+    """
+    starts = cfg.module.loss.get("starts", {})
+    ramps = cfg.module.loss.get("ramps", {})
+    # A start below 0 lets a ramp go on from where it was.
+    overrides = [
+        f"++module.loss.starts.{term}={starts.get(term, 0) - num_steps}" for term in {**starts, **ramps}
+    ]
+    if forced_until := OmegaConf.select(cfg, FORCED_WRITES):
+        overrides.append(f"{FORCED_WRITES}={max(0, forced_until - num_steps)}")
     return overrides
 
 

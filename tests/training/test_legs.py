@@ -8,10 +8,12 @@ from itertools import count
 
 import pytest
 import train_leg
+from hydra.utils import instantiate
 from omegaconf import OmegaConf
 from training_runs import NO_VALIDATION, SMALL, hooks, run
 
 from retracker.checkpoint import load
+from retracker.configuration import compose_config
 from retracker.host import STOPPED
 from retracker.train import main
 from retracker.training.summary import read_record
@@ -92,6 +94,35 @@ def test_only_the_last_leg_decays(two_legs):
 
 def test_the_last_leg_fits_the_other_parts(two_legs):
     assert load(two_legs).steerer is not None
+
+
+def third_leg(*overrides):
+    """The configuration of a leg that follows five steps."""
+    args = train_leg.parse(["mine.safetensors", "--minutes=1", *overrides])
+    words = train_leg.overrides_of_leg(args, compose_config("train", overrides), [{"steps": 2}, {"steps": 3}])
+    return compose_config("train", words, strict=True)
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    ["starts.occlusion=7", "starts.occlusion=3", "ramps.occlusion=7", "starts.occlusion=3 ramps.occlusion=4"],
+)
+def test_a_leg_weighs_a_term_as_an_undivided_training_would(schedule):
+    words = [f"+module.loss.{word}" for word in schedule.split()]
+    undivided = instantiate(compose_config("train", words).module.loss)
+    divided = instantiate(third_leg(*words).module.loss)
+    expected = [undivided.weight("occlusion", 5 + step) for step in range(4)]
+    assert [divided.weight("occlusion", step) for step in range(4)] == expected
+
+
+@pytest.mark.parametrize(("until", "left"), [(7, 2), (3, 0)])
+def test_forced_writes_count_the_steps_of_all_legs(until, left):
+    cfg = third_leg(f"{train_leg.FORCED_WRITES}={until}")
+    assert cfg.module.supervision.forced_writes_until == left
+
+
+def test_a_booster_has_no_schedule_to_continue():
+    assert train_leg.continued_schedules(compose_config("train", ["+experiment=booster"]), 5) == []
 
 
 def test_weights_that_no_leg_has_made_are_not_replaced(tmp_path):
