@@ -74,7 +74,7 @@ from retracker.overrides import dotted, stated_keys
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
-from retracker.training.clock import has_ended
+from retracker.training.clock import has_ended, is_cut_short, is_preempted
 from retracker.training.cost import Launch
 from retracker.training.fine_tuning import (
     UNTRAINED_STEM,
@@ -490,15 +490,15 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
 
 
 def train_and_finish(cfg: DictConfig, stated: Sequence[str] = ()) -> int:
-    """Train the network and, if it has reached its last step, make a tracker of it; returns the exit code."""
+    """Train the network and, after its last step or minute, make a tracker of it; returns the exit code."""
     trainer = train(cfg, stated)
     module = trainer.lightning_module
     if trainer.is_global_zero:
         print_outcome(trainer, Path(cfg.paths.output_dir))
-    is_due = will_finish(cfg, module.net) and trainer.global_step >= cfg.total_steps
+    is_trained = trainer.global_step >= cfg.total_steps or is_cut_short(trainer)
+    is_due = will_finish(cfg, module.net) and is_trained
     code = training_exit_code(trainer, has_more_to_do=is_due)
-    is_stopped = any(isinstance(each, Checkpoints) and each.stopped for each in trainer.callbacks)
-    if is_stopped or not is_due:
+    if is_preempted(trainer) or not is_due:
         return code
     return finish(cfg, trainer, lambda: net_as_shipped(module))
 

@@ -6,6 +6,8 @@ from time import monotonic
 
 import pytorch_lightning as pl
 
+from retracker.training.callbacks import Checkpoints
+
 
 class ByTheClock(pl.Callback):
     """Run through the learning rate's schedule in ``minutes``, and stop, unless ``total_steps`` come first.
@@ -47,6 +49,18 @@ class ByTheClock(pl.Callback):
 
 
 def has_ended(trainer: pl.Trainer) -> bool:
-    """Whether a run has had all its steps, or all its minutes."""
-    is_time_up = any(isinstance(each, ByTheClock) and each.is_over for each in trainer.callbacks)
-    return is_time_up or trainer.global_step >= trainer.max_steps
+    """Whether a run has had all its steps, or has reached another limit of its own."""
+    return trainer.global_step >= trainer.max_steps or is_cut_short(trainer)
+
+
+def is_cut_short(trainer: pl.Trainer) -> bool:
+    """Whether a limit such as ``trainer.max_time`` has ended the training, which a resumed run would keep.
+
+    It asks no clock, because all ranks must give the same answer.
+    """
+    return trainer.should_stop and not is_preempted(trainer)
+
+
+def is_preempted(trainer: pl.Trainer) -> bool:
+    """Whether a signal has stopped the training."""
+    return any(isinstance(each, Checkpoints) and each.stopped for each in trainer.callbacks)

@@ -21,7 +21,7 @@ import torch
 
 from retracker.host import num_granted_cores, revision
 from retracker.media.files import write_text
-from retracker.training.clock import has_ended
+from retracker.training.clock import has_ended, is_preempted
 from retracker.training.module import of_all_ranks, step_size
 from retracker.training.summary import FORMAT, RECORD, read_record, write_summary
 
@@ -46,8 +46,10 @@ class RunRecord(pl.Callback):
         self.directory, self.config = Path(directory), config
         self._record: dict | None = None  # on rank 0, while it trains
         self._in_a_row, self._written = 0, 0.0
+        self._has_started = False
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        self._has_started = True
         hosts = of_all_ranks(socket.gethostname(), trainer.world_size)
         self._in_a_row = pl_module.guard.in_a_row
         if trainer.is_global_zero:
@@ -68,6 +70,12 @@ class RunRecord(pl.Callback):
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         self._end(trainer, "finished" if has_ended(trainer) else "stopped: before its last step")
 
+    def on_fit_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        """Record the end of a resumed run whose time is already over, for which Lightning skips the hooks."""
+        if trainer.should_stop and not self._has_started:
+            self.on_train_start(trainer, pl_module)
+            self.on_train_end(trainer, pl_module)
+
     def on_exception(self, trainer, pl_module, exception) -> None:
         how = f"failed: {type(exception).__name__}: {' '.join(str(exception).split())}"
         interrupted = isinstance(exception, KeyboardInterrupt)
@@ -76,7 +84,7 @@ class RunRecord(pl.Callback):
     def _end(self, trainer: pl.Trainer, how: str) -> None:
         if self._record is None:
             return
-        if how != "finished" and any(getattr(each, "stopped", False) for each in trainer.callbacks):
+        if how != "finished" and is_preempted(trainer):
             how = "stopped: by a signal"
         self._record["starts"][-1]["exit"] = how
         self._write(trainer, self._record)

@@ -130,8 +130,15 @@ def outcome(record: Mapping) -> str:
 def lacks_tracker(record: Mapping, directory: Path) -> bool:
     """Whether a run has taken its last step, and has yet to make a tracker of its network."""
     config = record["config"]
-    is_due = config.get("finish") and trains_tracker(record) and record["steps"] >= config["total_steps"]
+    is_cut_short = record["steps"] < record["planned_steps"] and not has_steps_left(record)
+    is_trained = record["steps"] >= config["total_steps"] or is_cut_short
+    is_due = config.get("finish") and trains_tracker(record) and is_trained
     return bool(is_due) and not (directory / TRACKER).exists()
+
+
+def has_steps_left(record: Mapping) -> bool:
+    """A run that a time limit has ended has none, however many were planned."""
+    return record["steps"] < record["planned_steps"] and record["status"] != "finished"
 
 
 def trains_tracker(record: Mapping) -> bool:
@@ -229,7 +236,7 @@ def next_commands(record: Mapping, directory: Path, checkpoints: Sequence[Path])
     options = shlex.split(record["starts"][-1]["command"])[1:]
     given = [word for word in options if not word.startswith(("resume=", "paths.output_dir="))]
     commands = []
-    if record["steps"] < record["planned_steps"] or lacks_tracker(record, directory):
+    if has_steps_left(record) or lacks_tracker(record, directory):
         again = shlex.join([*given, "resume=auto", f"paths.output_dir={quoted(directory)}"])
         commands.append(("Go on", f"python -m retracker.train {again}"))
     best = [path for path in checkpoints if path.name == "best.ckpt"] or checkpoints[-1:]

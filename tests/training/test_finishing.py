@@ -3,6 +3,8 @@
 import os
 import shutil
 import signal
+from itertools import count
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -21,7 +23,7 @@ from retracker.media.video import write_video
 from retracker.stages.tracker import FITTED_PARTS, missing_stages
 from retracker.train import clips_per_step, configure_net, main
 from retracker.training.parts import calibration, steerer, verifier
-from retracker.training.summary import read_history
+from retracker.training.summary import next_commands, read_history, read_record
 
 FINISHING = (*SMALL, "finish=true", "total_steps=2", "model.image_size=64", "part.steerer.num_angles=4")
 ALONE = (
@@ -107,6 +109,44 @@ def test_the_verifier_has_curves_from_step_0_on(whole):
 def test_a_run_that_is_told_so_or_stops_early_leaves_no_tracker(override, tmp_path):
     assert command(tmp_path, override) == 0
     assert not (tmp_path / "tracker.safetensors").exists()
+
+
+@pytest.fixture
+def limit(monkeypatch):
+    """Overrides of a run that Lightning's time limit ends early, by a clock that ticks when it is read."""
+    clock = SimpleNamespace(monotonic=count().__next__)
+    monkeypatch.setattr("pytorch_lightning.callbacks.timer.time", clock)
+    return "total_steps=99", "+trainer.max_time=00:00:00:03", "part=[steerer]", "~selection", "resume=auto"
+
+
+@pytest.mark.parametrize("clips_of_a_step", [1, 2])
+def test_a_run_that_its_time_limit_ends_has_a_tracker(limit, clips_of_a_step, tmp_path):
+    assert command(tmp_path, *limit, f"global_batch={clips_of_a_step}") == 0
+    assert read_record(tmp_path)["steps"] < 99 and (tmp_path / "tracker.safetensors").exists()
+
+
+def test_a_run_that_its_time_limit_ends_promises_no_resume(limit, tmp_path, capsys):
+    command(tmp_path, *limit, "finish=false")
+    assert "resume=auto" not in capsys.readouterr().out + (tmp_path / "summary.md").read_text("utf-8")
+
+
+def test_a_run_that_its_time_limit_ends_is_to_be_resumed_while_it_lacks_its_tracker(limit, tmp_path):
+    command(tmp_path, *limit)
+    (tmp_path / "tracker.safetensors").unlink()
+    assert "Go on" in dict(next_commands(read_record(tmp_path), tmp_path, []))
+
+
+def test_a_higher_time_limit_lets_a_run_go_on(limit, tmp_path):
+    for seconds in ("03", "20"):
+        command(tmp_path, *limit, "finish=false", f"trainer.max_time=00:00:00:{seconds}")
+    later = read_record(tmp_path)["starts"][1]
+    assert later["last_step"] > later["first_step"]
+
+
+def test_a_stopped_run_that_is_resumed_after_its_time_has_finished(limit, tmp_path):
+    assert command(tmp_path, *limit, callback=Trace(send(signal.SIGUSR1), at=0)) == STOPPED
+    assert command(tmp_path, *limit, "trainer.max_time=00:00:00:01") == 0
+    assert read_record(tmp_path)["status"] == "finished" and (tmp_path / "tracker.safetensors").exists()
 
 
 def test_after_a_signal_the_finished_parts_are_not_fitted_again(whole, tmp_path, monkeypatch):
