@@ -4,6 +4,32 @@
 # Cells are copied as they are written; "" is an empty one. A figure that two tables show is written once,
 # as &name, and repeated as *name.
 
+badja:
+  method: >-
+    python -m retracker.eval benchmark=badja ckpt=NAME, once each, on a copy of 480p with approximate masks;
+    CoTracker's row is from retracker/benchmarks/published.yaml
+  machine: one core of an AMD EPYC
+  columns: [tracker, "delta_seg: % near the joint", "delta_3px: % within 3 pixels"]
+  rows:
+    - ["`tiny`", 59.7, 19.3]
+    - ["`dino`", 63.3, 20.8]
+    - ["`small`", 64.7, 21.1]
+    - [Lucas-Kanade, 42.4, 7.2]
+    - ["CoTracker (2023), on the original data", 64.6, 17.6]
+
+badja_videos:
+  method: the same runs as badja
+  machine: one core of an AMD EPYC
+  columns: [delta_seg / delta_3px, scored positions, "`tiny`", "`dino`", "`small`", Lucas-Kanade]
+  rows:
+    - [bear, 280, 79.3 / 25.7, 82.9 / 25.4, 81.1 / 23.9, 62.9 / 12.5]
+    - [camel, 311, 84.9 / 26.0, 87.8 / 24.4, 82.3 / 17.4, 64.0 / 9.0]
+    - [cows, 374, 81.8 / 29.1, 83.4 / 34.0, 88.5 / 30.5, 71.4 / 16.0]
+    - [dog, 174, 44.8 / 4.0, 49.4 / 6.9, 51.7 / 8.0, 36.2 / 1.1]
+    - [dog-agility, 29, 13.8 / 0.0, 17.2 / 0.0, 13.8 / 0.0, 6.9 / 0.0]
+    - [horsejump-high, 151, 46.4 / 21.2, 51.0 / 24.5, 62.9 / 29.8, 20.5 / 4.0]
+    - [horsejump-low, 191, 67.0 / 28.8, 71.2 / 30.4, 72.3 / 38.2, 35.1 / 7.9]
+
 davis:
   method: >-
     python -m retracker.eval benchmark=tapvid_davis benchmark.max_frames=32, on the ten videos that the model card names;
