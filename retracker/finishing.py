@@ -8,10 +8,11 @@ import json
 import logging
 import shutil
 import signal
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from hydra.utils import instantiate
@@ -19,7 +20,7 @@ from omegaconf import DictConfig, OmegaConf
 from torch.utils.data import Subset
 
 from retracker.checkpoint import read_weights, save_safetensors
-from retracker.checkpoint.settings import with_preset_settings
+from retracker.checkpoint.settings import with_preset_settings, with_settings
 from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
 from retracker.heartbeat import note_phase
@@ -28,7 +29,7 @@ from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
 from retracker.training.parts.fitting import Fitting, Part
-from retracker.training.parts.selection import Selected, Selection
+from retracker.training.parts.selection import Selected, Selection, stated_stages
 from retracker.training.summary import TRACKER as TRACKER
 from retracker.training.summary import VERDICTS, read_record, write_summary
 from retracker.training.weight_files import rebuilt, reconfigured, with_part_of
@@ -37,6 +38,7 @@ log = logging.getLogger(__name__)
 PARTS = "parts"  # in a run's directory: the configuration and the checkpoints of the parts
 FINISHED = "finished"  # in their folder: the hash of the tracker that they gave
 OF_LOADERS = ("batch_size", "num_workers")  # keys of data that parts do not read
+STAGE_OF_PART = MappingProxyType({"steerer": "turning", "spotter": "spots", "verifier": "verifier"})
 
 
 def finish(cfg: DictConfig, net: ReTracker) -> Path:
@@ -56,17 +58,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     fitting = fitting_of(cfg, folder / "unfinished", log.info)
     folder.mkdir(parents=True, exist_ok=True)
     OmegaConf.save(cfg, folder / "config.yaml")
-    start = with_stages(net, to_dict(cfg.tracking), to_dict(cfg.model))
-    # Unless the network states a limit of its own, it sees the run's clips at the size that it learnt from.
-    net = reconfigured(start, {"most_enlarged": start.most_enlarged or 1})
-    net = fit_parts(net, build_parts(cfg), fitting)
-    net = reconfigured(net, {"most_enlarged": start.most_enlarged})
-    (tracker.parent / VERDICTS).unlink(missing_ok=True)
-    if selection is not None:
-        note_phase("scoring the tracker with and without each stage")
-        selected = selection(net, start, fitting)
-        write_verdicts(selected, tracker.parent / VERDICTS)
-        net = selected.net
+    net = fit_and_select(cfg, net, selection, fitting)
     save_safetensors(net, net.config, tracker)
     if lacking := missing_stages(net):
         log.info("the tracker has no net for %s", ", ".join(lacking))
@@ -74,6 +66,30 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     shutil.rmtree(fitting.folder, ignore_errors=True)
     update_summary(tracker.parent)
     return tracker
+
+
+def fit_and_select(
+    cfg: DictConfig, net: ReTracker, selection: Selection | None, fitting: Fitting
+) -> ReTracker:
+    """The network with its fitted parts, and with the stages that are kept. Writes the verdicts on them."""
+    start = with_stages(net, to_dict(cfg.tracking), to_dict(cfg.model))
+    # Unless the network states a limit of its own, it sees the run's clips at the size that it learnt from.
+    net = reconfigured(start, {"most_enlarged": start.most_enlarged or 1})
+    parts = build_parts(cfg)
+    stated = stated_stages(to_dict(cfg.tracking), to_dict(cfg.model))
+    if selection is not None:  # nothing else could overturn an earlier verdict
+        net = with_stages_on_trial(net, parts, stated)
+    net = fit_parts(net, parts, fitting)
+    net = reconfigured(net, {"most_enlarged": start.most_enlarged})
+    verdicts = Path(cfg.paths.output_dir) / VERDICTS
+    verdicts.unlink(missing_ok=True)
+    if selection is not None:
+        note_phase("scoring the tracker with and without each stage")
+        required = [stage for stage, is_enabled in stated.items() if is_enabled]
+        selected = selection(net, start, fitting, required)
+        write_verdicts(selected, verdicts)
+        net = selected.net
+    return net
 
 
 def update_summary(directory: Path) -> None:
@@ -124,6 +140,21 @@ def with_stages(net: ReTracker, preset: Mapping, model: Mapping) -> ReTracker:
         if getattr(net, name) is None:
             log.info("%s: taken from %s", name, source)
             net = with_part_of(net, name, source)
+    return net
+
+
+def with_stages_on_trial(net: ReTracker, parts: Collection[str], stated: Collection[str]) -> ReTracker:
+    """A tracker with the stages of these parts switched on, except those that the run has ``stated``.
+
+    The weights that a run starts from hold a verdict on their own parts, not on those that it fits.
+    """
+    for part, stage in STAGE_OF_PART.items():
+        if part not in parts or stage in stated or net.tracking.is_on(stage):
+            continue
+        switch = {f"{stage}.enabled": True}
+        if net.tracking.override(switch).is_on(stage):  # else it lacks a stage that it needs
+            log.info("%s: the weights have it switched off, but it is fitted and judged anew", stage)
+            net = reconfigured(net, with_settings(net.config, switch))
     return net
 
 

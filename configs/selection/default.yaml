@@ -1,4 +1,4 @@
-# At the end of a run, each stage competes with its absence, and is switched off if it loses. ~selection keeps all.
+# At the end of a run, each stage competes with its absence, and is switched off if it loses. ~selection changes none.
 _target_: retracker.training.parts.selection.Selection
 num_clips: 24 # at most: of labelled_videos, filled up with model-labelled ones; without either, of data.val
 num_frames: 24

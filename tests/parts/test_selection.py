@@ -10,9 +10,10 @@ from layouts.truth import rendered
 from small_fitting import fitting_on
 
 from retracker import load
+from retracker.checkpoint.settings import with_settings
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.finishing import build_selection
+from retracker.finishing import build_selection, with_stages_on_trial
 from retracker.media.video import write_video
 from retracker.training.parts import selection
 from retracker.training.parts.held_out import Scores
@@ -96,6 +97,27 @@ def test_a_new_verifier_that_changes_nothing_is_switched_off_and_keeps_its_weigh
     tiny = load("tiny")
     net = selection_of()(tiny, with_part(tiny, "verifier", None), fitting).net
     assert not net.tracking.is_on("verifier") and net.verifier is not None
+
+
+def tiny_without(*stages):
+    tiny = load("tiny")
+    return reconfigured(tiny, with_settings(tiny.config, {f"{stage}.enabled": False for stage in stages}))
+
+
+@pytest.mark.parametrize("stage", ["verifier", "turning", "spots"])
+@pytest.mark.parametrize(("gain", "is_kept"), [(3, True), (0, False)])
+def test_a_stage_that_was_off_comes_back_only_if_it_gains(stage, gain, is_kept, fitting, monkeypatch):
+    monkeypatch.setattr(selection, "score", lambda net, _: scores([gain * net.tracking.is_on(stage)] * 4))
+    start = tiny_without(stage)
+    net = with_stages_on_trial(start, ["steerer", "spotter", "verifier"], stated=[])
+    assert selection_of()(net, start, fitting).net.tracking.is_on(stage) == is_kept
+
+
+@pytest.mark.parametrize(
+    ("off", "parts"), [(["verifier"], ["steerer"]), (["verifier", "motion"], ["verifier"])]
+)
+def test_a_verifier_that_is_not_fitted_stays_off(off, parts):
+    assert not with_stages_on_trial(tiny_without(*off), parts, stated=[]).tracking.verifier.enabled
 
 
 def test_labelled_videos_are_filled_up_with_model_labelled_ones(textures, fitting, tmp_path):

@@ -23,7 +23,7 @@ from retracker.media.video import write_video
 from retracker.stages.tracker import FITTED_PARTS, missing_stages
 from retracker.train import clips_per_step, configure_net, main
 from retracker.training.parts import calibration, steerer, verifier
-from retracker.training.summary import next_commands, read_history, read_record
+from retracker.training.summary import next_commands, read_history, read_record, stage_table
 
 FINISHING = (*SMALL, "finish=true", "total_steps=2", "model.image_size=64", "part.steerer.num_angles=4")
 ALONE = (
@@ -210,6 +210,26 @@ def test_older_weights_get_the_stages_and_keep_their_network(tmp_path):
     net = tracker_of(tmp_path)
     assert missing_stages(net) == [] and net.tracking.is_on("spots")
     assert_same(of_network(net.state_dict()), dict(load("tiny-v2").state_dict()))
+
+
+@pytest.mark.parametrize("base", [FINISHING, ALONE], ids=["training", "parts"])
+def test_a_run_from_weights_whose_verifier_is_off_judges_the_one_that_it_fits(base, whole, tmp_path):
+    assert command(tmp_path, f"ckpt={whole / 'tracker.safetensors'}", base=base) == 0
+    assert "verifier" in [stage for stage, *_ in stage_table(tmp_path)["rows"]]
+
+
+@pytest.mark.parametrize(
+    ("override", "is_on"),
+    [
+        ("model.tracking.verifier.enabled=true", True),
+        ("model.tracking.verifier.enabled=false", False),
+        ("~selection", False),
+    ],
+)
+def test_the_user_can_overrule_the_verdict_on_the_verifier(override, is_on, whole, tmp_path, monkeypatch):
+    monkeypatch.setattr("retracker.training.parts.selection.is_better", lambda *_: not is_on)
+    command(tmp_path, f"ckpt={whole / 'tracker.safetensors'}", "part=[verifier]", override, base=ALONE)
+    assert tracker_of(tmp_path).tracking.is_on("verifier") == is_on
 
 
 def test_parts_alone_replace_no_tracker_of_another_run(whole, capsys):

@@ -3,13 +3,13 @@
 A stage that loses is switched off in the tracker's settings. Its weights stay, for whoever wants it back.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from retracker.checkpoint.settings import with_settings
 from retracker.devices import net_device
 from retracker.labelling.excerpts import ModelLabels
-from retracker.stages.config import NEEDS
+from retracker.stages.config import NEEDS, flatten
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.held_out import SMALLEST_GAIN, Gain, Scores, is_better, score
@@ -65,8 +65,13 @@ class Selection:
         # A faulty file is named before a training, not after it.
         self.labelled.clips(self.num_clips, self.num_frames, self.size)
 
-    def __call__(self, net: ReTracker, start: ReTracker, fitting: Fitting) -> Selected:
-        """``net`` without the stages that harm it; ``start`` is what it was before its parts were fitted."""
+    def __call__(
+        self, net: ReTracker, start: ReTracker, fitting: Fitting, required: Collection[str] = ()
+    ) -> Selected:
+        """``net`` without the stages that harm it; ``start`` is what it was before its parts were fitted.
+
+        The ``required`` stages are scored like the others, but stay.
+        """
         fitting.report("choosing the clips to judge the stages on; videos without labels are labelled first")
         clips, judged_on = self.clips(fitting, str(net_device(net)))
         fitting.report(f"each stage competes with its absence on {judged_on}")
@@ -78,9 +83,9 @@ class Selection:
                 continue
             rival = rebuilt(net, config, net.state_dict())
             rival_scores = score(rival, clips)
-            # A new verifier has seen only the run's clips, and may hide visible points in any other video.
-            must_gain = stage == "verifier" and start.verifier is None
-            verdict = judge(stage, scores, rival_scores, must_gain=must_gain)
+            verdict = judge(stage, scores, rival_scores, must_gain=is_on_trial(stage, start))
+            if stage in required and not verdict.is_kept:
+                verdict = replace(verdict, is_kept=True, reason="the configuration switches it on")
             fitting.report(str(verdict))
             verdicts.append(verdict)
             if not verdict.is_kept:
@@ -102,6 +107,20 @@ class Selection:
         held_out = fitting.held_out_clips(num_clips)
         advice = "labelled_videos= or textures= names real videos to judge on"
         return held_out, f"clips of data.val ({len(held_out)}); {advice}"
+
+
+def stated_stages(preset: Mapping, model: Mapping) -> dict[str, bool]:
+    """The stages that a run's own configuration switches on (True) or off, whatever its weights say."""
+    settings = dict(flatten(preset["settings"])) | dict(flatten(model.get("tracking")))
+    return {stage: settings[f"{stage}.enabled"] for stage in STAGES if f"{stage}.enabled" in settings}
+
+
+def is_on_trial(stage: str, start: ReTracker) -> bool:
+    """Whether a stage must prove its gain, because ``start`` had it switched off or it is a new verifier."""
+    # A new verifier has seen only the run's clips, and may hide visible points in any other video.
+    if stage == "verifier" and start.verifier is None:
+        return True
+    return stage != "calibration" and not getattr(start.tracking, stage).enabled
 
 
 def config_without(stage: str, net: ReTracker, start: ReTracker) -> dict | None:
