@@ -78,7 +78,7 @@ setup(
             "starlette>=0.40",
             "types-PyYAML",
             "uvicorn>=0.30",
-            "wandb>=0.20",
+            "wandb>=0.32",
             "wheel",
         ],
         # The programs that exchange labels with ReTracker, for scripts/test.sh --all.
@@ -99,7 +99,7 @@ setup(
         "poselib": ["poselib>=2.0.4"],
         "rerun": ["rerun-sdk>=0.24"],
         "sleap": ["sleap-io>=0.9"],
-        "wandb": ["wandb>=0.20"],
+        "wandb": ["wandb>=0.32"],  # it can sync a resumed offline run
     },
     packages=[*find_packages(include=["retracker", "retracker.*"]), "retracker.configs"],
     # The yaml files lie at the top of the repository, where people edit them; installed, inside the package.

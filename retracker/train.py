@@ -92,6 +92,7 @@ from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.token_cache import cache_tokens
 from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation, net_as_shipped
+from retracker.training.wandb_logger import mark_preempted
 from retracker.training.weight_files import load_tracker
 
 log = logging.getLogger(__name__)
@@ -379,6 +380,8 @@ def run(arguments: Sequence[str]) -> None:
             code = train_detector(cfg, arguments)
         else:
             code = start_or_resume(cfg, arguments)
+    if code == STOPPED:
+        mark_preempted()
     if code:
         sys.exit(code)
 

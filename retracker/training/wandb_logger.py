@@ -3,6 +3,7 @@
 import importlib
 import io
 import secrets
+import sys
 from collections.abc import Mapping
 from importlib.util import find_spec
 from pathlib import Path
@@ -105,3 +106,10 @@ class WandbLogger(PatientLogger):
             config = yaml.safe_load((directory / "config.yaml").read_text("utf-8"))
             run.config.update(config, allow_val_change=True)
         return run
+
+
+def mark_preempted() -> None:
+    """Tell the open run of W&B, if any, that this process ends to be resumed. Else it counts as failed."""
+    run = getattr(sys.modules.get("wandb"), "run", None)
+    if run is not None:
+        run.mark_preempting()

@@ -1,15 +1,18 @@
 """logger=wandb, offline."""
 
+import signal
 import sys
+from contextlib import contextmanager, suppress
 from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
-from training_runs import NO_VALIDATION, SMALL, run
+from training_runs import NO_VALIDATION, SMALL, Trace, run, send
 
 from retracker.configuration import compose_config
 from retracker.finishing import fitting_of
 from retracker.host import Outage
+from retracker.train import main
 from retracker.training.summary import read_history
 from retracker.training.wandb_logger import WandbLogger
 
@@ -17,28 +20,36 @@ wandb = pytest.importorskip("wandb")
 OFFLINE = ("logger=wandb", "logger.mode=offline", "trainer.log_every_n_steps=1")
 
 
-@pytest.fixture(scope="module")
-def logged(tmp_path_factory):
-    """Two starts of one run, and a part after them."""
-    folder = tmp_path_factory.mktemp("run")
-    with (
-        pytest.MonkeyPatch.context() as environment,
-        patch.object(wandb.Run, "log", autospec=True, side_effect=wandb.Run.log) as log,
-    ):
+@contextmanager
+def offline(folder):
+    """W&B without a network, and with all its files in a folder."""
+    with pytest.MonkeyPatch.context() as environment:
         environment.setenv("WANDB_MODE", "offline")
         environment.setenv("WANDB_ERROR_REPORTING", "false")
         environment.setenv("WANDB_CONSOLE", "off")
         for kind in ("CACHE", "CONFIG", "DATA"):
             environment.setenv(f"WANDB_{kind}_DIR", str(folder / kind))
         try:
-            run(folder, *OFFLINE, "trainer.max_steps=1", "callbacks.pictures.num_clips=1")
-            wandb.finish()
-            run(folder, *OFFLINE, "trainer.max_steps=2", NO_VALIDATION, "resume=auto", "seed=7")
-            cfg = compose_config("train", [*SMALL, *OFFLINE, f"paths.output_dir={folder}"])
-            fitting_of(cfg, folder, print).make_logger("verifier").log_metrics({"val/loss": 0.5}, step=0)
-            config = dict(wandb.run.config)
+            yield
         finally:
             wandb.teardown()
+
+
+def watched(method):
+    return patch.object(wandb.Run, method, autospec=True, side_effect=getattr(wandb.Run, method))
+
+
+@pytest.fixture(scope="module")
+def logged(tmp_path_factory):
+    """Two starts of one run, and a part after them."""
+    folder = tmp_path_factory.mktemp("run")
+    with offline(folder), watched("log") as log:
+        run(folder, *OFFLINE, "trainer.max_steps=1", "callbacks.pictures.num_clips=1")
+        wandb.finish()
+        run(folder, *OFFLINE, "trainer.max_steps=2", NO_VALIDATION, "resume=auto", "seed=7")
+        cfg = compose_config("train", [*SMALL, *OFFLINE, f"paths.output_dir={folder}"])
+        fitting_of(cfg, folder, print).make_logger("verifier").log_metrics({"val/loss": 0.5}, step=0)
+        config = dict(wandb.run.config)
     return SimpleNamespace(folder=folder, config=config, rows=[call.args[1] for call in log.call_args_list])
 
 
@@ -62,6 +73,19 @@ def test_it_has_the_latest_configuration(logged):
 
 def test_a_part_counts_its_own_steps(logged):
     assert logged.rows[-1] == {"verifier-val/loss": 0.5, "verifier-step": 0}
+
+
+@pytest.mark.parametrize(
+    ("signalled_step", "finish", "is_marked"), [(0, False, True), (1, True, True), (1, False, False)]
+)
+def test_a_run_is_marked_as_preempted_if_it_has_more_to_do(
+    signalled_step, finish, is_marked, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("RETRACKER_DATE", "today")  # the command would leave its own in the environment
+    words = (*OFFLINE, NO_VALIDATION, "total_steps=2", f"finish={finish}")
+    with offline(tmp_path), watched("mark_preempting") as mark, suppress(SystemExit):
+        run(tmp_path, *words, command=main, callback=Trace(send(signal.SIGTERM), at=signalled_step))
+    assert mark.called == is_marked
 
 
 def test_a_missing_package_is_named(tmp_path, monkeypatch):
