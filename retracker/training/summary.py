@@ -138,7 +138,7 @@ def lacks_tracker(record: Mapping, directory: Path) -> bool:
 
 def has_steps_left(record: Mapping) -> bool:
     """A run that a time limit has ended has none, however many were planned."""
-    return record["steps"] < record["planned_steps"] and record["status"] != "finished"
+    return record["steps"] < record["planned_steps"] and record["starts"][-1]["exit"] != "finished"
 
 
 def trains_tracker(record: Mapping) -> bool:
