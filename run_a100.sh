@@ -5,12 +5,9 @@
 #     bash run_a100.sh tracking data.batch_size=4 resume=auto
 #     bash run_a100.sh --pilot tracking [hydra overrides]   # 20 minutes of it (pilot_minutes=): memory, speed, days; keeps nothing
 #
-# With GPUs, `tracking` is the recipe +experiment=base, or with model=small that of small; `matching` and `joint` get model=base. All
-# train with DDP on their mixture (data=tracking_mix, matching_mix or joint_mix), from data_root=, RETRACKER_DATA or the site's data root
-# (./data where there is no site); where there is none of these, on rendered data of the size that the model works at. A data= of your own
-# replaces that. Without GPUs it adds model=tiny, to try a command before the cluster sees it. The booster has a model of its own, and
-# makes its data of any folder of images; self_training and parts say by ckpt= what they start from; the other experiments are recipes of
-# model and data. Overrides come last and win.
+# With GPUs, `tracking` is the recipe +experiment=base, or with model=small that of small. Each recipe says by its key by_machine which
+# model and data it gets with GPUs and without them (docs/cluster.md); retracker/commands/recipe.py reads that. Data come from
+# data_root=, RETRACKER_DATA or the site's data root (./data where there is no site). Overrides come last and win.
 #
 # It finds out by itself where it is: in a SLURM allocation (it calls srun), in a step of one (one task per GPU: they are the
 # processes; one per node: scripts/train_elastic.sh starts one process per GPU), under torchrun --no-python, on one of several nodes
@@ -50,7 +47,7 @@ if [[ -n "${SLURM_JOB_ID:-}" && "${SLURM_STEP_ID:-4294967290}" -ge 4294967280 &&
     exec srun --job-name=retracker --kill-on-bad-exit=0 --wait=60 bash run_a100.sh "$experiment" "$@"
 fi
 num_gpus=$("$PYTHON" -c 'import torch; print(torch.cuda.device_count())')
-launch=("$PYTHON") words=("+experiment=$experiment") launcher=alone processes=()
+launch=("$PYTHON") launcher=alone processes=()
 if [[ -n "${TORCHELASTIC_RUN_ID:-}" ]]; then
     launcher=torchrun
 elif [[ -n "${RETRACKER_TORCHRUN:-}" ]]; then
@@ -66,27 +63,6 @@ elif [[ -n "${RETRACKER_NNODES:-}" && "${RETRACKER_NNODES:-}" != 1 ]]; then
     exec bash scripts/train_elastic.sh "$experiment" "$@"
 fi
 
-# The site: a file of configs/paths. One that the user names as paths= needs no second choice.
-data_root=${RETRACKER_DATA:-data}
-if [[ -d configs/paths ]]; then
-    for word in "$@"; do [[ "$word" != paths=* ]] || export RETRACKER_SITE="${word#paths=}"; done
-    found=$("$PYTHON" -m retracker.commands.sites)
-    { read -r name && read -r data_root; } <<<"$found"
-    [[ "$name" == default || " $*" == *" paths="* ]] || words+=("paths=$name")
-fi
-if [[ "$launcher" != alone || -n "${RETRACKER_DAEMON:-}" ]]; then
-    words+=(resume=auto)
-elif [[ " $*" != *" resume=auto"* ]]; then # which looks for an earlier run
-    export RETRACKER_DATE=${RETRACKER_DATE:-$(date +%Y-%m-%d_%H-%M-%S)} # the folder that checks and training speak of
-fi
-
-case "$experiment" in
-    matching) large=(model=base) mixture=matching_mix rendered=(data.train.posed.size=512) ;;
-    joint) large=(model=base) mixture=joint_mix rendered=(data.{train.posed,train.clips,val}.size=512) ;;
-    tracking) large=(name=tracking) mixture=tracking_mix rendered=(data=rendered) ;;
-    small | base) large=() mixture=tracking_mix rendered=(data=rendered) ;;
-    *) large=(model=base) mixture=tracking_mix rendered=(data.{train.synthetic,val}.size=512) ;;
-esac
 num_workers() { # of each process: its share of the cores that the quota grants, less one for itself; 1 to 8
     local cores sharing=${LOCAL_WORLD_SIZE:-${RETRACKER_PROCESSES:-$num_gpus}}
     cores=$("$PYTHON" -c 'import retracker.host; print(retracker.host.num_granted_cores())')
@@ -95,24 +71,15 @@ num_workers() { # of each process: its share of the cores that the quota grants,
     local spare=$((cores / sharing - 1))
     echo $((spare < 1 ? 1 : spare > 8 ? 8 : spare))
 }
-if [[ "$num_gpus" -eq 0 ]]; then
-    [[ "$experiment" == @(booster|fine_tune|arena|dino|small_cpu|small_cpu_long) ]] || words+=(model=tiny)
-elif [[ "$experiment" == @(booster|self_training|parts|small_cpu|small_cpu_long|tiny_release|tiny_sprites|tiny_refiner|tiny_verifier|fine_tune|arena|dino|teacher) ]]; then
-    words+=(trainer=ddp "data.num_workers=$(num_workers "$@")")
-else
-    if [[ "$experiment" == tracking ]]; then
-        words[0]=+experiment=base
-        [[ " $* " != *" model=small "* ]] || words[0]=+experiment=small
-    fi
-    words+=(${large[@]+"${large[@]}"} trainer=ddp "data.num_workers=$(num_workers "$@")")
-    if [[ " $*" == *" data="* ]]; then
-        :
-    elif [[ " $*" == *" data_root="* || -n "${RETRACKER_DATA:-}" || -d "$data_root" || "$data_root" == *://* ]]; then
-        words+=("data=$mixture")
-        [[ "$experiment" == @(tracking|small|base) ]] || words+=(data.batch_size=1) # the recipes choose it for the GPU
-    else
-        words+=("${rendered[@]}")
-    fi
+workers=0
+[[ "$num_gpus" -eq 0 ]] || workers=$(num_workers "$@")
+leading=$("$PYTHON" -m retracker.commands.recipe "$num_gpus" "$workers" "$experiment" "$@")
+words=()
+while IFS= read -r word; do words+=("$word"); done <<<"$leading"
+if [[ "$launcher" != alone || -n "${RETRACKER_DAEMON:-}" ]]; then
+    words+=(resume=auto)
+elif [[ " $*" != *" resume=auto"* ]]; then # which looks for an earlier run
+    export RETRACKER_DATE=${RETRACKER_DATE:-$(date +%Y-%m-%d_%H-%M-%S)} # the folder that checks and training speak of
 fi
 words+=("$@")
 echo "$num_gpus GPUs, $launcher: ${words[*]}"

@@ -46,3 +46,8 @@ total_steps: 2000 # length of the training and of its learning-rate schedule; tr
 train_network: true # false: only fit parts to the weights ckpt, as +experiment=parts does
 finish: true # after the last step, fit each of part=[...] in this order, and write tracker.safetensors
 part_limit: ${total_steps} # no part gets more clips or steps, so that a short run stays short; 0 or null: no limit
+by_machine: # overrides that run_a100.sh adds; only a recipe can set them; false: it keeps its model and data
+  without_gpu: [model=tiny]
+  with_gpus: [model=base]
+  with_data: [data=tracking_mix, data.batch_size=1] # with GPUs and a data root, unless the command has data=
+  without_data: [data.train.synthetic.size=512, data.val.size=512] # with GPUs, but with neither of these

@@ -25,7 +25,7 @@ from hydra.errors import (
     OverrideParseException,
 )
 from hydra.utils import instantiate
-from omegaconf import DictConfig, OmegaConf
+from omegaconf import DictConfig, OmegaConf, open_dict
 from omegaconf.errors import OmegaConfBaseException
 
 from retracker.data.availability import (
@@ -39,6 +39,7 @@ from retracker.data.availability import (
 from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.options import OneLineParser
 from retracker.overrides import (
+    BY_MACHINE,
     OF_THE_NETWORK,
     dotted,
     is_referred_to,
@@ -134,10 +135,18 @@ def compose_config(name: str, overrides: Sequence[str], *, strict: bool = False)
     if any(word.startswith("-") for word in overrides):
         raise HelpAsked(_help(name, overrides))
     cfg = _compose_checked(name, overrides, strict=strict)
+    with open_dict(cfg):
+        cfg.pop(BY_MACHINE, None)
     OmegaConf.resolve(cfg)
     if missing := OmegaConf.missing_keys(cfg):
         raise ValueError(f"{name}: give a value for each of {', '.join(sorted(missing))}")
     return cfg
+
+
+def compose_recipe(experiment: str, overrides: Sequence[str]) -> DictConfig:
+    """An experiment as its files state it, unresolved. Of the overrides, only a search path counts."""
+    search_path = [word for word in overrides if stated_keys([word]) == ["hydra.searchpath"]]
+    return _compose_checked("train", [*search_path, f"+experiment={experiment}"], strict=False)
 
 
 def _compose_checked(name: str, overrides: Sequence[str], *, strict: bool) -> DictConfig:
@@ -213,6 +222,8 @@ def _is_idle(key: str, cfg: DictConfig) -> bool:
         return section in idle_samplers(cfg)
     if key == "trainer.max_epochs":  # the only epoch never ends
         return cfg.trainer.max_epochs != -1
+    if is_within(key, BY_MACHINE):
+        return True
     return section == "by_memory" or (is_within(key, "hydra") and key != "hydra.searchpath")
 
 
@@ -316,8 +327,10 @@ def _help(name: str, words: Sequence[str]) -> str:
         raise ValueError(f"--multirun: a run takes one value for each key; {SEVERAL_RUNS[name]}")
     if asked.cfg is None:
         parser.error("--resolve and --package: are for --cfg")
-    _compose_checked(name, asked.overrides, strict=True)
-    what = (name, _with_search_path(asked.overrides), asked.cfg, asked.package, asked.resolve)
+    cfg = _compose_checked(name, asked.overrides, strict=True)
+    # Hydra cannot delete a key that is null.
+    removal = [f"{BY_MACHINE}=false", f"~{BY_MACHINE}"] if BY_MACHINE in cfg else []
+    what = (name, _with_search_path([*asked.overrides, *removal]), asked.cfg, asked.package, asked.resolve)
     with initialize_config_dir(str(config_dir()), version_base="1.3"), redirect_stdout(io.StringIO()) as text:
         hydra = GlobalHydra.instance().hydra
         assert hydra is not None  # within initialize_config_dir

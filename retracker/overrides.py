@@ -17,6 +17,7 @@ SYNONYMS = MappingProxyType(
     }
 )
 BUILT_BY_NAME = ("part", "callbacks")  # sections of which each entry is built from its _target_
+BY_MACHINE = "by_machine"  # what a recipe tells run_a100.sh; no part of the configuration of a run
 OF_THE_NETWORK = ("module", "trainer.max_steps", "ckpt_skip", "train_only")  # parts do not read them
 SECONDARY = ("selection.", "part.", "callbacks.", "data.val.")  # their keys are seldom the ones meant
 REFERENCE = re.compile(r"\$\{\s*(?:oc\.[\w.]+:[\s'\"]*)?(\.*)([\w.-]+)")  # ${..key} or ${oc.select:key}
@@ -79,7 +80,7 @@ def _references(value: object, path: tuple[str, ...]) -> Iterator[str]:
 
 def suggestion(key: str, known: Collection[str]) -> str:
     """A suffix for an error message that suggests the known key or group that was probably meant, if any."""
-    known = [each for each in known if each != key and not is_within(each, "by_memory")]
+    known = [each for each in known if each != key and each.split(".")[0] not in ("by_memory", BY_MACHINE)]
     section, _, name = key.rpartition(".")
     is_of_stage = section.startswith("tracking.") and section.split(".")[1] not in ("layers", "borrowed")
     if is_of_stage and "tracking.settings" in known:  # as an evaluation would take it

@@ -1,9 +1,10 @@
 """Train all combinations: python tools/sweep.py [options] EXPERIMENT key=value,value [key=value ...].
 
 Values are Hydra's: 1e-4,3e-4 or range(0,3). Each combination is a run of run_a100.sh with an output folder of
-its own below outputs/sweeps/NAME. The same line again resumes stopped runs and skips those that are
-finished, running or waiting in SLURM's queue. At the end, and with --table, it prints the best value of the
-monitored metric for each run, best first, and writes it to table.md and table.csv.
+its own below outputs/sweeps/NAME, and is first checked as that script will compose it. The same line again
+resumes stopped runs and skips those that are finished, running or waiting in SLURM's queue. At the end, and
+with --table, it prints the best value of the monitored metric for each run, best first, and writes it to
+table.md and table.csv.
 
 On SIGTERM it stops its runs, waits until they have saved, and ends with exit code 75. If a run has failed it
 ends with 1, or with 2 if all failures are users' mistakes, which another try would repeat.
@@ -15,32 +16,36 @@ import getpass
 import hashlib
 import itertools
 import os
+import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
 
 from hydra.core.override_parser.overrides_parser import OverridesParser
+from omegaconf import DictConfig
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.sites import choose, sites
-from retracker.configuration import compose_config, quoted, run_command
+from retracker.commands.recipe import Machine, leading_overrides
+from retracker.configuration import MISTAKES, compose_config, one_line, quoted, run_command
 from retracker.host import FAILURE, MISTAKE, STOPPED
+from retracker.launch.place import in_slurm_step
 from retracker.launch.processes import DAEMON_RECORD
 from retracker.training.summary import read_history
 
 ROOT = Path(__file__).resolve().parents[1]
 FINISHED = "0"  # the exit code of a run that took all its steps
 SLURM_JOBS = 8  # tasks of an array that run at a time, without --jobs
+# Options of sbatch that take back the GPUs for which scripts/train.slurm asks.
+NO_GPUS = re.compile(r"--gpus(-per-node)?[= ]0\b|--gres[= ](none|gpu:0)\b")
 
 
 @dataclass(frozen=True)
@@ -81,9 +86,12 @@ def sweep(words: Sequence[str]) -> None:
     if arguments.jobs < 0 or any(word.startswith("--") for word in overrides):
         raise ValueError("options are --jobs N, --name NAME, --slurm, --sbatch='OPTIONS' and --table")
     combinations = combine(overrides)
-    site = f"paths={choose(sites(), os.environ, socket.gethostname())}"
+    has_gpus = not NO_GPUS.search(arguments.sbatch) if arguments.slurm else count_gpus() > 0
+    # A table may be of runs elsewhere, and in an allocation srun starts them on nodes that are not seen here.
+    is_machine_known = not arguments.table and (arguments.slurm or has_gpus or not is_outside_steps())
     configurations = [
-        compose_config("train", [site, f"+experiment={arguments.experiment}", *each]) for each in combinations
+        check_run(arguments.experiment, each, has_gpus=has_gpus, is_machine_known=is_machine_known)
+        for each in combinations
     ]
     name = arguments.name or f"{arguments.experiment}_{digest(chr(0).join(overrides), 8)}"
     folder = Path(configurations[0].paths.outputs) / "sweeps" / name
@@ -117,6 +125,40 @@ def combine(overrides: Sequence[str]) -> list[list[str]]:
     if all(len(values) == 1 for values in choices):
         raise ValueError("nothing is varied: give some key several values, as in seed=0,1,2")
     return [list(words) for words in itertools.product(*choices)]
+
+
+def count_gpus() -> int:
+    """The GPUs that run_a100.sh will find here, with the interpreter that it is given."""
+    python = os.environ.get("PYTHON") or sys.executable
+    words = [python, "-c", "import torch; print(torch.cuda.device_count())"]
+    return int(subprocess.run(words, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout)
+
+
+def is_outside_steps() -> bool:
+    """Whether this process has an allocation of SLURM, but is in none of its steps."""
+    return "SLURM_JOB_ID" in os.environ and not in_slurm_step(os.environ)
+
+
+def check_run(experiment: str, words: Sequence[str], *, has_gpus: bool, is_machine_known: bool) -> DictConfig:
+    """The configuration of a run. If its machine is not known, one with GPUs or one without may take it."""
+    try:
+        return compose_run(experiment, words, has_gpus=has_gpus)
+    except MISTAKES as error:
+        elsewhere = None
+        with suppress(*MISTAKES):
+            elsewhere = compose_run(experiment, words, has_gpus=not has_gpus)
+        if elsewhere is not None and not is_machine_known:
+            return elsewhere
+        if elsewhere is None or has_gpus:
+            raise
+        remedy = "start it on a machine with GPUs, or with --slurm"
+        raise ValueError(f"this line needs GPUs: {remedy}. Without them: {one_line(error)}") from None
+
+
+def compose_run(experiment: str, words: Sequence[str], *, has_gpus: bool) -> DictConfig:
+    """What run_a100.sh would train, but for the number of data workers."""
+    machine = Machine(has_gpus=has_gpus, num_workers=1, folder=ROOT)
+    return compose_config("train", [*leading_overrides(experiment, words, machine), *words], strict=True)
 
 
 def make_run(experiment: str, words: Sequence[str], all_words: Sequence[Sequence[str]], folder: Path) -> Run:

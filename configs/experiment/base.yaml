@@ -7,6 +7,7 @@ defaults:
   - _self_
 
 name: base
+by_machine: {with_gpus: [], with_data: [], without_data: [data=rendered]} # what run_a100.sh adds
 textures: null # with data=rendered: a folder of images or videos to cut sprites from
 total_steps: 50000 # CoTracker3
 target_batch: 32 # CoTracker3: one clip on each of 32 GPUs

@@ -10,6 +10,7 @@ defaults:
   - override /callbacks: booster
 
 name: booster
+by_machine: false # run_a100.sh keeps this model and these data
 finish: false
 total_steps: 2000
 pretrained: auto # starts as the identity; none: random weights, as in the paper

@@ -11,6 +11,7 @@ defaults:
   - _self_
 
 name: detector
+by_machine: false # run_a100.sh keeps this model and these data
 labels: ??? # a project of DeepLabCut, SLEAP or the browser app, a table of named queries or a tracks_folder; or a list
 video: null # of labels that do not say where theirs is
 landmarks: auto # points of no animal, beside those that the labels state: a list; auto: those that stay while it moves

@@ -9,4 +9,7 @@ defaults:
   - override /callbacks: joint
 
 name: joint
+by_machine: # what run_a100.sh adds
+  with_data: [data=joint_mix, data.batch_size=1]
+  without_data: [data.train.posed.size=512, data.train.clips.size=512, data.val.size=512]
 total_steps: 2000

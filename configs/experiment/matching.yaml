@@ -9,5 +9,8 @@ defaults:
   - override /callbacks: matching
 
 name: matching
+by_machine: # what run_a100.sh adds
+  with_data: [data=matching_mix, data.batch_size=1]
+  without_data: [data.train.posed.size=512]
 finish: false # the stages of tracking cannot be fitted to pairs
 total_steps: 2000

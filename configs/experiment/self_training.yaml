@@ -8,6 +8,7 @@ defaults:
   - override /schedule@module.optimisation.schedule: cosine
 
 name: self_training
+by_machine: false # run_a100.sh keeps this model and these data
 labels: ${data_root}/self_training
 ckpt: tiny # the weights to fine-tune; needs the matching model=
 total_steps: 1000

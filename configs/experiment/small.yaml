@@ -7,6 +7,7 @@ defaults:
   - _self_
 
 name: small
+by_machine: {with_gpus: [], with_data: [], without_data: [data=rendered]} # what run_a100.sh adds
 textures: null # with data=rendered: a folder of images or videos to cut sprites from
 total_steps: 103000 # LBM: 150 epochs of 11,000 clips, in steps of 16
 target_batch: 16 # LBM: 4 clips on each of 4 GPUs

@@ -14,6 +14,7 @@ defaults:
   - _self_
 
 name: tiny_release
+by_machine: false # run_a100.sh keeps this model and these data
 data:
   train: # 10 frames of 128 x 128 px, 64 points, unless stated otherwise
     fast: {frame_stride: 2.0, spare_held_out: true}

@@ -14,6 +14,7 @@ defaults:
   - _self_
 
 name: tiny_sprites
+by_machine: false # run_a100.sh keeps this model and these data
 textures: null # a folder of images or videos to cut sprites from; null: scikit-image's photographs alone
 data:
   train:

@@ -1,7 +1,9 @@
 """Fake commands, and waiting for what another process does."""
 
+import shlex
 import socket
 import subprocess
+import sys
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,7 +22,7 @@ def fake_python(folder, training, checks=":"):
     cases = f"""
         *num_granted_cores*) echo "${{NUM_CORES:-96}}" ;;
         -c*) echo "${{NUM_GPUS:-0}}" ;;
-        *sites*) printf '%s\\n' "${{SITE:-default}}" "${{ROOT:-data}}" ;;
+        *commands.recipe*) exec {shlex.quote(sys.executable)} "$@" ;;
         *tools/preflight.py*) {checks} ;;
         *) {training} ;;"""
     return write_script(folder / "python", f'case "$*" in {cases}\nesac')

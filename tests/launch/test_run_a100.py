@@ -7,6 +7,9 @@ import preflight
 import pytest
 from launch_tools import ROOT, bash, fake_python, write_script
 
+from retracker.__main__ import main
+from retracker.configuration import compose_config, quoted
+
 SLURM = {"SLURM_JOB_ID": "7123", "SLURM_NODELIST": "n[3-4]", "SLURM_JOB_NAME": "retracker"}
 EACH_GPU = SLURM | {"SLURM_STEP_ID": "0", "SLURM_NTASKS": "16", "SLURM_NTASKS_PER_NODE": "8"}
 EACH_GPU |= {"SLURM_NNODES": "2"}
@@ -17,7 +20,7 @@ BASE = "model=base trainer=ddp data.num_workers=8"
 RECIPE = "name=tracking trainer=ddp data.num_workers=8"
 GPUS = f"{RECIPE} data=rendered"
 TRAINS = f"asked: -m retracker.train +experiment=base {GPUS}"
-RESUMES = f"asked: -m retracker.train +experiment=base resume=auto {GPUS}"
+RESUMES = f"{TRAINS} resume=auto"
 ELASTIC = "asked: -m retracker.launch.elastic --nnodes={} --nproc-per-node=8 --rdzv-backend=c10d "
 ELASTIC += "--rdzv-endpoint={} --rdzv-id={} "
 
@@ -62,6 +65,7 @@ def launch(tmp_path):
         ("booster seed=1", 0, "data", "seed=1"),
         ("small_cpu_long", 8, "data", "trainer=ddp data.num_workers=8"),
         ("small_cpu_long seed=1", 0, "data", "seed=1"),
+        ("detector labels=project", 0, "data", "labels=project"),
     ],
 )
 def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gpus, folder, expected):
@@ -75,8 +79,8 @@ def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gp
     ("words", "folder", "expected"),
     [
         ("", "none", f"base {GPUS}"),
-        ("", "data", f"base {RECIPE} data=tracking_mix"),
-        ("data_root=/d", "none", f"base {RECIPE} data=tracking_mix data_root=/d"),
+        ("", "data", f"base {RECIPE}"),
+        ("data_root=/d", "none", f"base {RECIPE} data_root=/d"),
         ("data=kubric", "data", f"base {RECIPE} data=kubric"),
         ("model=small", "none", f"small {GPUS} model=small"),
     ],
@@ -104,7 +108,8 @@ def test_tracking_on_gpus_is_the_recipe_of_its_model(launch, tmp_path, words, fo
     ],
 )
 def test_the_same_line_finds_out_where_it_is(launch, environ, expected):
-    assert launch("tracking", **environ)[-1].startswith(expected)
+    last = launch("tracking", **environ)[-1]
+    assert last == expected if expected == TRAINS else last.startswith(expected)
 
 
 @pytest.mark.parametrize("environ", [{}, SLURM, EACH_GPU, EACH_NODE])
@@ -138,14 +143,73 @@ def test_agents_never_meet_where_the_checks_do(launch):
 
 def test_under_torchrun_it_goes_on_by_itself_unless_told_otherwise(launch):
     last = launch("tracking", "resume=null", **EACH_NODE)[-1]
-    assert last.endswith(f"-m retracker.train +experiment=base resume=auto {GPUS} resume=null")
+    assert last.endswith(f"-m retracker.train +experiment=base {GPUS} resume=auto resume=null")
 
 
 def test_the_site_is_added_and_its_data_are_used_if_they_are_there(launch, tmp_path):
-    assert f"paths=lab {GPUS}" in launch("tracking", SITE="lab", ROOT="/nowhere/at/all")[-1]
-    assert f"paths=lab {RECIPE} data=tracking_mix" in launch("tracking", SITE="lab", ROOT=str(tmp_path))[-1]
-    assert "data=tracking_mix" in launch("tracking", SITE="lab", ROOT="s3://bucket/data")[-1]
-    assert launch("tracking", "paths=mine", SITE="lab")[-1].count("paths=") == 1
+    scratch = tmp_path / "scratch"
+    scratch.mkdir()
+    site = {"SCRATCH": str(scratch)}
+    assert " paths=slurm_scratch " in launch("tracking", **site)[-1]
+    assert "data=matching_mix" not in launch("matching", **site)[-1]
+    (scratch / "retracker" / "data").mkdir(parents=True)
+    assert "data=matching_mix" in launch("matching", **site)[-1]
+
+
+def test_a_remote_data_root_of_the_site_counts_as_there(launch):
+    assert (
+        "data=matching_mix" in launch("matching", RETRACKER_SITE="slurm_scratch", SCRATCH="s3://bucket")[-1]
+    )
+
+
+def test_a_site_that_the_line_names_is_the_only_one(launch, tmp_path):
+    assert launch("tracking", "paths=default", SCRATCH=str(tmp_path))[-1].count("paths=") == 1
+
+
+@pytest.fixture
+def own_recipe(tmp_path):
+    """Writes the experiment "mine"; returns the override with which Hydra finds it."""
+
+    def write(text):
+        (tmp_path / "own/experiment").mkdir(parents=True)
+        (tmp_path / "own/experiment/mine.yaml").write_text(f"# @package _global_\n{text}\n")
+        return f"hydra.searchpath=[{quoted(f'file://{tmp_path}/own')}]"
+
+    return write
+
+
+@pytest.mark.parametrize(
+    ("text", "num_gpus", "expected"),
+    [
+        ("seed: 1", 8, f"{BASE} data=tracking_mix data.batch_size=1 "),
+        ("defaults: [tracking]", 8, f"{BASE} data=tracking_mix data.batch_size=1 "),
+        ("defaults: [small]", 8, "trainer=ddp data.num_workers=8 "),
+        ("defaults: [small]", 0, "model=tiny "),
+        ("defaults: [fine_tune]", 0, ""),
+        ("by_machine: false", 8, "trainer=ddp data.num_workers=8 "),
+        ("by_machine: {without_gpu: [name='a b']}", 0, "name='a b' "),
+    ],
+)
+def test_a_recipe_of_ones_own_is_asked_what_it_needs(launch, own_recipe, text, num_gpus, expected):
+    search_path = own_recipe(text)
+    last = launch("mine", search_path, NUM_GPUS=str(num_gpus), RETRACKER_DATA="/d")[-1]
+    assert last == f"asked: -m retracker.train +experiment=mine {expected}{search_path}"
+
+
+@pytest.mark.parametrize("value", ["true", "{with_gpus: model=small}"])
+def test_a_recipe_that_states_no_list_of_overrides_starts_nothing(launch, own_recipe, value):
+    assert launch("mine", own_recipe(f"by_machine: {value}"), code=2) == []
+
+
+def test_what_a_recipe_tells_the_script_is_no_part_of_a_run(capsys):
+    assert "by_machine" not in compose_config("train", ["+experiment=small"])
+    assert main(["train", "+experiment=small", "--cfg", "job"]) == 0
+    assert "by_machine" not in capsys.readouterr().out
+
+
+def test_a_command_line_cannot_state_what_only_a_recipe_can():
+    with pytest.raises(ValueError, match="by_machine: nothing in this run reads this key"):
+        compose_config("train", ["by_machine=false"], strict=True)
 
 
 def test_failed_checks_stop_the_run_unless_they_are_skipped(launch):

@@ -60,7 +60,7 @@ def test_a_signalled_job_saves_and_is_requeued_unless_cancelled(job, tmp_path, n
     batch.send_signal(number)
     assert batch.wait(60) == code
     begun, saved = notes(tmp_path / "tasks")[:2], notes(tmp_path / "tasks")[2:]
-    words = "job77 -m retracker.train +experiment=tracking resume=auto model=tiny seed=1"
+    words = "job77 -m retracker.train +experiment=tracking model=tiny resume=auto seed=1"
     assert sorted(begun) == [f"0 {words}", f"1 {words}"] and sorted(saved) == ["0 saved", "1 saved"]
     assert notes(tmp_path / "requeues") == requeued
 
@@ -100,7 +100,7 @@ def test_a_task_of_a_sweep_trains_its_own_line(job, tmp_path):
     (tmp_path / "order").write_text(f"{tmp_path}/run 0\n{tmp_path}/run 1\n")
     array = {"SLURM_ARRAY_JOB_ID": "70", "SLURM_ARRAY_TASK_ID": "1", "TRAINS": "0"}
     assert job(**array, RETRACKER_SWEEP=str(tmp_path / "order")).wait(60) == 0
-    assert notes(tmp_path / "tasks")[0].endswith("model=tiny seed=1 paths.output_dir='a b'")
+    assert notes(tmp_path / "tasks")[0].endswith("resume=auto seed=1 paths.output_dir='a b'")
     assert (tmp_path / "run 1" / "exit_code").read_text() == "0\n"
     assert not (tmp_path / "run 0" / "exit_code").exists()
 

@@ -11,6 +11,8 @@ from launch_tools import ROOT, called, fake_python, notes, wait_for, write_scrip
 from torch.utils.tensorboard import SummaryWriter
 
 RATE = "module.optimisation.optimizer.lr"
+OF_SMALL = ("tracking", "model=small", "clip_points=128,256")
+OF_THE_CPU = ("matching", "data_root=/d", "data.train.posed.size=64,96")  # with GPUs it has other datasets
 # The run with seed 1 fails until "mend" is there.
 TRAINING = f"""if [[ "$*" == *tools/sweep.py* ]]; then exec {sys.executable} "$@"; fi
        echo "$*" >> "$NOTES/trained"
@@ -51,6 +53,43 @@ def test_a_sweep_of_nothing_and_a_misspelt_key_are_refused_before_anything_runs(
         done = sweep("tracking", word)
         assert done.code == 2 and message in done.err and done.err.count("\n") == 1
     assert not (tmp_path / "trained").exists()
+
+
+def test_on_gpus_a_sweep_takes_the_keys_of_the_recipe_that_it_runs(sweep, tmp_path, monkeypatch):
+    monkeypatch.setenv("NUM_GPUS", "8")
+    assert sweep(*OF_SMALL).code == 0
+    assert [line.split()[2] for line in notes(tmp_path / "trained")] == ["+experiment=small"] * 2
+
+
+@pytest.mark.parametrize(
+    ("options", "line", "code"),
+    [
+        (["--slurm"], OF_SMALL, 0),
+        (["--slurm"], OF_THE_CPU, 2),
+        (["--slurm", "--sbatch=--gpus-per-node=0"], OF_SMALL, 2),
+        (["--slurm", "--sbatch=--gpus-per-node=0"], OF_THE_CPU, 0),
+        (["--table"], OF_SMALL, 0),
+        (["--table"], OF_THE_CPU, 0),
+    ],
+)
+def test_a_login_node_checks_the_runs_for_the_machine_that_they_get(sweep, options, line, code):
+    assert sweep(*options, *line).code == code
+
+
+def test_in_an_allocation_the_runs_may_get_gpus_that_the_sweep_does_not_see(sweep, tmp_path, monkeypatch):
+    write_script(tmp_path / "srun", "exit 0")
+    monkeypatch.setenv("SLURM_JOB_ID", "7")
+    assert sweep(*OF_SMALL).code == 0
+
+
+def test_a_line_for_gpus_is_refused_without_them_with_the_remedy(sweep):
+    done = sweep(*OF_SMALL)
+    assert done.code == 2 and "with --slurm" in done.err and "clip_points" in done.err
+
+
+def test_a_key_that_the_runs_would_refuse_as_unread_is_refused_at_once(sweep):
+    done = sweep("tracking", "+sede=0,1")
+    assert done.code == 2 and "nothing in this run reads this key" in done.err
 
 
 def test_the_same_line_continues_what_failed_and_leaves_out_what_is_finished(sweep, tmp_path):
