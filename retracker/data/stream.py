@@ -26,7 +26,7 @@ S = TypeVar("S", bound=TensorStruct)
 NOISE, LENGTHS = 1, 3  # seeds of random streams independent of augmentation; WarpedImages has 2
 MAX_DRAWS = 100  # of one source in a row without usable points
 TOLERATED_SHARE = 0.01  # of corrupt samples
-MESSAGE_BYTES = 240  # kept of the first corrupt sample's error
+MESSAGE_BYTES = 1024  # kept of the first corrupt sample's error: a long path, and the remedy
 NUM_PROBES = 5  # recordings that tell how long those of a data set are
 GOLDEN = (5**0.5 - 1) / 2
 

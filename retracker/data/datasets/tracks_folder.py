@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 import numpy as np
-from jaxtyping import Int
+from jaxtyping import Float, Int
 
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Stored, may_be_folder, to_bool
@@ -23,6 +23,7 @@ from retracker.types import VideoSample
 
 LABELS = ".npz"
 DENSE = 0.5  # the labelled share of all positions, from which nearly any run of frames has some
+NORMALISED_REACH = 2.0  # not 1: points that have left the frame may be marked as visible
 
 
 class TracksFolder(FrameFolders):
@@ -39,6 +40,7 @@ class TracksFolder(FrameFolders):
             )
         super().__init__("tracks_folder", storage, clips)
         self._spans: dict[int, np.ndarray | None] = {}
+        self._in_pixels: set[int] = set()  # the clips whose positions have been checked
 
     def scene(self, index: int) -> str:
         """The folder that the clip lies in."""
@@ -53,6 +55,14 @@ class TracksFolder(FrameFolders):
         tracks, *masks = self.storage.arrays(path, ["tracks", *names])
         return Stored(tracks=tracks, masks=dict(zip(names, masks, strict=True)))
 
+    def unread(self, index: int) -> tuple[list[str], Stored]:
+        """Also raises ValueError if the positions are normalised, which a single window could not tell."""
+        images, stored = super().unread(index)
+        if index not in self._in_pixels:
+            check_pixels(_visible_positions(stored), self.storage.where(self.clips[index].labels))
+            self._in_pixels.add(index)
+        return images, stored
+
     def label_spans(self, index: int) -> Int[np.ndarray, "S 2"] | None:
         if index not in self._spans:
             self._spans[index] = _sparse_spans(self.unread(index)[1]) if self.may_be_sparse else None
@@ -61,6 +71,26 @@ class TracksFolder(FrameFolders):
             where = self.storage.where(self.clips[index].labels)
             raise NoUsablePoints(f"{where}: no point is visible in one frame and labelled in a later one")
         return spans
+
+
+def check_pixels(xy: Float[np.ndarray, "K 2"], where: str) -> None:
+    """Raise ValueError if the visible positions of a clip run from 0 to 1 or from -1 to 1, not in pixels."""
+    xy = xy[np.isfinite(xy).all(-1)]
+    within_one = xy[(np.abs(xy) <= 1).all(-1)]
+    if not (within_one % 0.5).any():  # corners and centres of pixels, or placeholders such as 0 and -1
+        return
+    distinct = np.unique(xy[:, 0] + 1j * xy[:, 1])  # a placeholder or a resting point counts once
+    is_near = np.maximum(np.abs(distinct.real), np.abs(distinct.imag)) <= NORMALISED_REACH
+    if is_near.mean() > 0.5:
+        raise ValueError(
+            f"{where}: expected positions in pixels, got normalised ones. If they run from 0 to 1, save "
+            "tracks * [width, height]; if from -1 to 1, (tracks + 1) / 2 * [width, height]"
+        )
+
+
+def _visible_positions(stored: Stored) -> Float[np.ndarray, "K 2"]:
+    is_visible = np.all([to_bool(mask) for mask in stored.masks.values()], axis=0)
+    return stored.tracks[is_visible].astype(np.float32)
 
 
 def _sparse_spans(stored: Stored) -> Int[np.ndarray, "S 2"] | None:
