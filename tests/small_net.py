@@ -30,3 +30,16 @@ def small_net():
 def save_small_net(folder):
     save_safetensors(small_net(), small_config(), folder / "net.safetensors")
     return folder / "net.safetensors"
+
+
+def small_dino_net(every=1):
+    """Like ``small_net``, with DINOv2 and motion layers. The fixture ``shallow`` makes it quick."""
+    config = to_dict(compose_config("eval", ["model=small", *SMALL_MODEL]).model)
+    config |= {"image_size": 64, "visible_threshold": 0.0, "motion_layers": True, "fast_cpu": False}
+    config["tracking"] = {"dino": {"every": every}}
+    torch.manual_seed(0)
+    net = build_net(config).eval()
+    for level in net.refiner.levels:
+        torch.nn.init.normal_(level.head.weight, std=0.02)  # at zero, no point would move
+    net.config = config
+    return net

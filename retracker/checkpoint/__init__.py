@@ -38,7 +38,7 @@ from retracker.legacy.checkpoints import OPTIONAL_LAYERS as OPTIONAL_LAYERS
 from retracker.legacy.checkpoints import with_layers_of as with_layers_of
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 14  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 15  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

@@ -40,7 +40,7 @@ def run(args: Namespace) -> None:
         local = host == "localhost"
     with listen(host, args.port) as listening:
         demo = server.Demo(
-            net=load_model(args.ckpt, args.device),
+            net=load_model(args.ckpt, args.device, args.dino_every),
             image_size=args.image_size,
             max_upload_mb=args.max_upload_mb,
             hosts=frozenset({"localhost", "127.0.0.1", "::1", host}) if local else None,

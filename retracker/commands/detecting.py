@@ -23,7 +23,7 @@ from retracker.tracking.journal import Journal
 from retracker.tracking.reading import OtherSizeError
 
 # Options of the tracker, which a detector has no use for.
-UNUSED = ("check", "backward", "min_distance", "image_size", "points_per_chunk", "group_size")
+UNUSED = ("check", "backward", "min_distance", "image_size", "dino_every", "points_per_chunk", "group_size")
 TRY_STILLS = "for unrelated images, add --stills"
 
 

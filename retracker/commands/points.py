@@ -92,7 +92,13 @@ def prepare(
         # The free memory may have changed since the run began, but its passes must not.
         chunk_size = journal.notes.setdefault("chunk_size", len(passes.chunks[0]))
         if chunk_size != len(passes.chunks[0]):
-            passes = passes_of(keyframes, chunk_size, source.declared(), backward=args.backward)
+            passes = passes_of(
+                keyframes,
+                chunk_size,
+                source.declared(),
+                backward=args.backward,
+                dino_every=tracker.dino_every,
+            )
     is_drawn = "mp4" in shell.parse_formats(args.save, TRACK_FORMATS)
     drawing_bytes = num_points * DRAWING_BYTES
     if is_drawn and passes.summary and drawing_bytes > (free := free_memory()):

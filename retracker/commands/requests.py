@@ -28,6 +28,7 @@ from retracker.tracking.snapshot import digest, digest_of_tensors
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
 NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"dino_every"}  # it is among the model's settings
 
 
 class RunFacts(NamedTuple):
@@ -100,7 +101,7 @@ def run_facts(
 ) -> RunFacts:
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
-    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
+    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_stored()
     points_asked = (
         detecting.facts_of(args.queries, queries)
         if isinstance(queries, Detector)

@@ -28,6 +28,7 @@ from retracker.progress import progress_bar as progress_bar
 from retracker.progress import share_bar as share_bar
 from retracker.progress import with_progress as with_progress
 from retracker.progress import write_line
+from retracker.tracking.carrying import can_carry
 from retracker.tracking.checks import check_tracker
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
@@ -159,10 +160,18 @@ def check_numbers(args: Namespace, *positive: str) -> None:
         raise ValueError(f"--image-size: expected {SHORTEST_PX} px or more, got {args.image_size}")
 
 
-def load_model(ckpt: str, device: str) -> nn.Module:
-    """Load a tracker onto the device; raises ValueError if it is none or if there is no such device."""
+def load_model(ckpt: str, device: str, dino_every: int | None = None) -> nn.Module:
+    """Load a tracker onto the device, with ``--dino-every`` in its settings.
+
+    Raises ValueError if it is no tracker, if there is no such device, or if it has no DINOv2 for that option.
+    """
     target = find_device(device)
-    return check_tracker(load(ckpt), ckpt).to(target)
+    model = check_tracker(load(ckpt), ckpt)
+    if dino_every is not None:
+        if dino_every > 1 and not can_carry(model):
+            raise ValueError(f"--dino-every: {ckpt} has no DINOv2; leave the option out, or add --ckpt dino")
+        model.tracking = model.tracking.override({"dino.every": dino_every})
+    return model.to(target)
 
 
 def move_to_faster_device(model: nn.Module, args: Namespace, num_points: int) -> None:

@@ -133,7 +133,7 @@ class Batch:
     @cached_property
     def model(self) -> nn.Module:
         args = self.args
-        model = shell.load_model(args.ckpt, args.device)
+        model = shell.load_model(args.ckpt, args.device, args.dino_every)
         if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
             say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
         elif args.compile:

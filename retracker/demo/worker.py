@@ -25,6 +25,7 @@ from retracker.demo.session import Session
 from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
+from retracker.stages.dino.step import between_looks
 from retracker.tracking.driver import Activity, Driver, Step
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
@@ -109,9 +110,12 @@ class Worker:
                 traceback.print_exception(error)
             job.future.set_exception(error)
 
-    def _driver(self, session: Session, segments: list[Segment]) -> Driver:
-        frames, job = Excerpt(SessionVideo(session), frames_spanned(segments)), session.job
-        return Driver(OnlineTracker(self._net, self._image_size), frames, lambda: job.stopped)
+    def _driver(self, session: Session, segments: list[Segment]) -> tuple[Driver, range]:
+        """A driver for some segments, and the frames of the video that it goes through."""
+        job = session.job
+        tracker = OnlineTracker(self._net, self._image_size)
+        frames = between_looks(frames_spanned(segments), session.clip.num_frames, tracker.dino_every)
+        return Driver(tracker, Excerpt(SessionVideo(session), frames), lambda: job.stopped), frames
 
     def _steps(
         self,
@@ -130,7 +134,7 @@ class Worker:
             with naming(session.clip.path, session.clip.name):
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
-                    yield from check_segments(session, tracked, self._driver(session, tracked))
+                    yield from check_segments(session, tracked, *self._driver(session, tracked))
                 if detects and not job.stopped:  # last, since it fails without the detector
                     detect(session, self._net)
         finally:
@@ -146,8 +150,9 @@ class Worker:
         reach = REACH
         while segments and not session.job.stopped:
             near = [session.points[one.key].near_corrections(one, reach) for one in segments]
-            yield from track_segments(session, near, self._driver(session, near), backward=backward)
-            if session.clip.num_frames >= frames_spanned(near).stop and not session.job.stopped:
+            driver, frames = self._driver(session, near)
+            yield from track_segments(session, near, driver, frames, backward=backward)
+            if session.clip.num_frames >= frames.stop and not session.job.stopped:
                 tracked += near
                 if near == segments:
                     break
@@ -240,13 +245,12 @@ def frames_spanned(segments: list[Segment]) -> range:
 
 
 def track_segments(
-    session: Session, segments: list[Segment], driver: Driver, *, backward: bool
+    session: Session, segments: list[Segment], driver: Driver, frames: range, *, backward: bool
 ) -> Iterator[int]:
     """Track, and write each frame into the points at once; in the end, replace those by the fused tracks.
 
     Each segment is a point of its own, so that they share the frames.
     """
-    frames = frames_spanned(segments)
     keyframes = Keyframes.of(session.points[one.key].records(one.anchors) for one in segments)
     backward = backward or any(one.frames.start < one.anchors[0].t for one in segments)
     steps = driver.track(keyframes.within(frames), backward=backward)
@@ -288,9 +292,8 @@ def write_preview(session: Session, segments: list[Segment], step: Step, t: int)
     return chosen
 
 
-def check_segments(session: Session, segments: list[Segment], driver: Driver) -> Iterator[int]:
+def check_segments(session: Session, segments: list[Segment], driver: Driver, frames: range) -> Iterator[int]:
     """Lower the confidence where segments do not track back to their anchors, unless the job is stopped."""
-    frames = frames_spanned(segments)
     labels: dict[int, list[Label]] = {segment.key: [] for segment in segments}
     columns = {key: n for n, key in enumerate(labels)}
     entries = np.zeros((len(frames), len(columns)), TRACK)

@@ -16,6 +16,7 @@ from torch import Tensor
 from retracker.export.graph import FrameStep
 from retracker.media.resizing import resize
 from retracker.media.video import iterate_video
+from retracker.stages.dino.settings import EVERY_FRAME
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 
@@ -113,7 +114,8 @@ def each_alone(
 ) -> tuple[Differences, list[tuple[float, float]]]:
     """The differences if both trackers run as users run them, and the seconds that each takes per frame."""
     height, width = clip.video.shape[-2:]
-    online = OnlineTracker(net, image_size=(height * width) ** 0.5, group_size=len(clip.xy), subpixel=False)
+    image_size = (height * width) ** 0.5
+    online = OnlineTracker(net, image_size, group_size=len(clip.xy), subpixel=False, config=EVERY_FRAME)
     exported.reset()
     answers = []
     seconds = []

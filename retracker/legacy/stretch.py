@@ -15,7 +15,7 @@ from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.passes import Passes
+from retracker.tracking.passes import Passes, from_regular_look
 from retracker.types import Tracks
 
 
@@ -48,6 +48,7 @@ class Stretch:
         self._forward = self._clip.runs_of(points, backward=False)
         self._backward = self._clip.runs_of(points, backward=True)
         back = self._clip.backward_frames(self._backward)
+        back = from_regular_look(back, len(frames), tracker.dino_every)
         self.passes = [frames]
         if back:
             self.passes.append(range(frames.start + back.start, frames.start + back.stop, -1))

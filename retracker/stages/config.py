@@ -17,6 +17,7 @@ from typing import Any, get_args
 
 from retracker.legacy.settings import DotConfig
 from retracker.models.settings import RedetectionConfig
+from retracker.stages.dino.settings import DinoConfig
 from retracker.stages.motion.settings import FlowConfig, MotionConfig
 from retracker.stages.patches.settings import AlignmentConfig, PatchConfig
 from retracker.stages.small_objects.settings import SpotConfig
@@ -48,6 +49,7 @@ class TrackingConfig:
     verifier: VerifierConfig = VerifierConfig()
     visibility: VisibilityConfig = VisibilityConfig()
     cuts: CutConfig = CutConfig()
+    dino: DinoConfig = DinoConfig()
 
     @property
     def needs_flow(self) -> bool:
@@ -72,8 +74,19 @@ class TrackingConfig:
         return config
 
     def to_dict(self) -> dict[str, dict[str, Any]]:
-        """Return the plain values by stage and name, as weights and snapshots store them."""
+        """Return the plain values by stage and name."""
         return asdict(self)
+
+    def to_stored(self) -> dict[str, dict[str, Any]]:
+        """Return the values as weights store them, with the section ``dino`` only if it has been changed.
+
+        Results and trainings are known by a hash of these values, which must stay that of release 0.7.0.
+        """
+        return {
+            name: values
+            for name, values in self.to_dict().items()
+            if name != "dino" or self.dino != DinoConfig()
+        }
 
 
 Overrides = TrackingConfig | Mapping[str, Any] | None
@@ -96,7 +109,7 @@ def complete_settings(given: Mapping[str, Any] | None) -> dict[str, dict[str, An
 
     Those that have a shorthand are left to it, unless they are ``given``.
     """
-    stored = TrackingConfig().override(given).to_dict()
+    stored = TrackingConfig().override(given).to_stored()
     for name in set(SHORTHANDS.values()) - dict(flatten(given)).keys():
         stage, setting = name.split(".")
         del stored[stage][setting]

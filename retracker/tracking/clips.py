@@ -91,6 +91,7 @@ class ClipTracker:
         model = self._tracker.model
         return (
             torch.get_num_threads() > 1
+            and self._tracker.dino_every == 1  # else a frame's encoding needs the earlier frames
             and len(self._column[chosen].unique()) <= self._tracker.group_size
             and next(model.parameters()).device.type == "cpu"
             and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads

@@ -25,7 +25,7 @@ from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
 from retracker.tracking.jumps import JumpTracker
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.passes import Passes, passes_of
+from retracker.tracking.passes import Passes, from_regular_look, passes_of
 from retracker.tracking.reading import Clip
 from retracker.tracking.way_back import WayBack, keyframe_mask
 from retracker.types import Queries, Tracks
@@ -104,7 +104,10 @@ class Driver:
         """
         ahead = passes is not None and self.source.repeatable
         if passes is None:
-            passes = passes_of(keyframes, keyframes.num_points, self.source.declared(), backward=backward)
+            every = self.tracker.dino_every
+            passes = passes_of(
+                keyframes, keyframes.num_points, self.source.declared(), backward=backward, dino_every=every
+            )
         self._record("tracking")
         points: KeyframeTracker
         if rematch:
@@ -162,17 +165,19 @@ class Driver:
         """For each chunk of points, a pass forward, and one backward from their last keyframe."""
         one_pass = partial(self._pass, points, ahead=ahead)
         whole = range(self.source.declared() or 0)
+        every = self.tracker.dino_every
         for chunk in chunks:
             forward_runs = points.runs_of(chunk, backward=False)
             backward_runs = points.runs_of(chunk, backward=True)
             back = points.backward_frames(backward_runs)
-            self.source.keep(back.start + 1 if back else 0)
+            self.source.keep(back.start + every if back else 0)
             recorded = range(len(clip.times))[: self._num_recorded]
             frames = clip.forward(len(recorded))
             yield from one_pass(Activity.FORWARD, whole, forward_runs, recorded, frames)
             if clip.stopped:
                 break
             _check_end(points.keyframes, clip.num_frames)
+            back = from_regular_look(back, clip.num_frames, every)
             recorded = back[: self._num_recorded]
             frames = clip.read(back[len(recorded) :])
             yield from one_pass(Activity.BACKWARD, back, backward_runs, recorded, frames)

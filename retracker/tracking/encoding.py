@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from math import log2
 
 import numpy as np
@@ -36,10 +36,12 @@ def encode_frame(
     finest: Size,
     config: TrackingConfig,
     previous: UInt8[Tensor, "h w"] | None = None,
+    tokens: Tensor | None = None,
 ) -> EncodedFrame:
     """Resize a frame and encode it. ``finest`` is the size up to which patches are aligned.
 
     With the ``previous`` frame's ``flow_image``, the optical flow is computed, too.
+    ``tokens`` stand for those of the backbone's frozen transformer, which then does not run.
     """
     device = next(net.parameters()).device
     grey_sizes = pyramid_sizes(net_size, finest) if config.patches.enabled else []
@@ -59,9 +61,10 @@ def encode_frame(
             return greys, flow_image, flow_between(previous, flow_image, config.flow)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
+    encode = net.encode if tokens is None else partial(net.encode, tokens=tokens)
     with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
         with threads_to_encode(net):
-            features = net.encode(images[net_size][None], *for_finest_level)
+            features = encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
     follows_spots = net.spotter is not None and config.is_on("spots")
     colours = images[grey_sizes[-1]].permute(1, 2, 0).contiguous() if follows_spots else None
@@ -107,7 +110,7 @@ def flow_image_of(frame: Frame, values: Float[Tensor, "h w"]) -> UInt8[Tensor, "
 
 
 def encode_ahead(
-    encode: Callable[[Frame], EncodedFrame],
+    encode: Callable[[Frame], EncodedFrame | Frame],
     frames: Iterable[tuple[int, Frame]],
     births: set[int],
     config: FlowConfig = FlowConfig(),
@@ -124,6 +127,7 @@ def encode_ahead(
         """Whichever thread is ahead computes the flow."""
         nonlocal previous
         encoded = encode(frame)
+        assert isinstance(encoded, EncodedFrame)
         if abs(t - awaited) >= AHEAD:
             encoded = with_flow(encoded, previous, config)
         previous = encoded.flow_image

@@ -18,8 +18,10 @@ from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
 from retracker.stages.config import Overrides, TrackingConfig
 from retracker.stages.frame import EncodedFrame
+from retracker.stages.motion.flow import GridFlow
 from retracker.stages.tracker import ReTracker, silenced_stages
 from retracker.stages.visibility.step import not_tracked
+from retracker.tracking.carrying import TokenCarrier, can_carry
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
 from retracker.tracking.groups import GROUP_SIZE, GROWTH, PointGroup, balanced_group_size, gpu_group_size
@@ -29,6 +31,7 @@ from retracker.tracking.snapshot import (
     SNAPSHOT_VERSION,
     digest,
     plain,
+    read_look,
     read_snapshot,
     store_group,
     with_checksum,
@@ -87,6 +90,8 @@ class OnlineTracker:
         self._config = self.model.tracking.override(self._overrides)
         if self._overrides:
             warn_once_of(*silenced_stages(self.model, self._config))
+        self._dino_every = chosen_dino_every(self.model, self._config)
+        self._carrier = TokenCarrier()
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._working_size: Size | None = None
@@ -105,6 +110,11 @@ class OnlineTracker:
         if self.visible_threshold is not None:
             arguments["visibility.report_threshold"] = float(self.visible_threshold)
         return self._config.override(arguments)
+
+    @property
+    def dino_every(self) -> int:
+        """DINOv2 looks at one frame in so many: the setting ``dino.every``, or 1 for a model without it."""
+        return self._dino_every
 
     @cached_property
     @usual_defaults()
@@ -142,9 +152,12 @@ class OnlineTracker:
         self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
 
     @usual_defaults()
-    def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame:
-        """Encode a frame for ``step``, which takes the result; points and earlier frames do not matter."""
-        return self._encode(rgb(frame), previous=None)
+    def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame | Frame:
+        """Encode a frame for ``step``, which takes the result; points and earlier frames do not matter.
+
+        With ``dino.every`` above 1, encoding needs the earlier frames, so it is left to ``step``.
+        """
+        return rgb(frame).clone() if self.dino_every > 1 else self._encode(rgb(frame), previous=None)
 
     @usual_defaults()
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
@@ -163,20 +176,36 @@ class OnlineTracker:
         except ValueError as error:
             raise ValueError(f"{error}; remove_queries drops it") from None
         self._size = size
+        flow = self._carry_tokens(frame) if self.dino_every > 1 else None
         if not len(queries) and not self._groups:
             return FrameTracks(**vars(not_tracked(queries)), ids=torch.zeros(0, dtype=torch.long))
 
-        encoded = frame if isinstance(frame, EncodedFrame) else self._encode(frame, self._previous)
+        if isinstance(frame, EncodedFrame):
+            encoded = frame
+        elif self.dino_every > 1:
+            encoded = replace(self._encode(frame, None, self._carrier.tokens(self.net)), flow=flow)
+        else:
+            encoded = self._encode(frame, self._previous)
         with inference(self.net):
             tracks = self._advance(encoded, queries)
         return tracks.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
-    def _encode(self, frame: Frame, previous: Tensor | None) -> EncodedFrame:
+    def _carry_tokens(self, frame: Frame | EncodedFrame) -> GridFlow | None:
+        """Let DINOv2's tokens follow a frame, also without points; returns the optical flow."""
+        if isinstance(frame, EncodedFrame):
+            raise ValueError(
+                "with dino.every above 1, expected the frame itself, not another tracker's encoding"
+            )
+        size = (frame.shape[-2], frame.shape[-1])
+        self._working_size = self._working_size or tracking_size(self.model, size, self.image_size)
+        return self._carrier.see(frame, self._working_size, self.config)
+
+    def _encode(self, frame: Frame, previous: Tensor | None, tokens: Tensor | None = None) -> EncodedFrame:
         size = (frame.shape[-2], frame.shape[-1])
         working_size = self._working_size or tracking_size(self.model, size, self.image_size)
         finest = finest_size(size, self.max_size)
         with inference(self.net):
-            return encode_frame(self.net, frame, working_size, finest, self.config, previous)
+            return encode_frame(self.net, frame, working_size, finest, self.config, previous, tokens)
 
     def _advance(self, frame: EncodedFrame, queries: Float[Tensor, "n 2"]) -> FrameTracks:
         """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""
@@ -234,6 +263,7 @@ class OnlineTracker:
             "small": self._working_size,
             "previous": plain(self._previous),
             "previous_colours": plain(self._previous_colours),
+            "look": plain(self._carrier.look),
             "next_id": self._next_id,
             "born": plain(self._born),
             "groups": [store_group(group) for group in self._groups],
@@ -248,11 +278,14 @@ class OnlineTracker:
         or was taken with other weights.
         """
         config, groups = read_snapshot(kept, self.model, self.net)
+        look = read_look(kept)
         for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
         self._chooses_group_size = kept.get("chooses_group_size", self._chooses_group_size) is True
         self.reset()
         self._config = config
+        self._dino_every = chosen_dino_every(self.model, config)
+        self._carrier = TokenCarrier(look)
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))  # on the host, which computes the flow
@@ -265,6 +298,19 @@ class OnlineTracker:
     def __getstate__(self) -> dict[str, Any]:
         """A copy builds its own backend, whose kernels cannot be pickled."""
         return {name: value for name, value in vars(self).items() if name != "net"}
+
+
+def chosen_dino_every(model: ReTracker, config: TrackingConfig) -> int:
+    """The setting ``dino.every``, or 1 where it cannot act."""
+    if config.dino.every > 1 and not can_carry(model):
+        warn_once("dino.every does nothing: these weights have no DINOv2 that could skip frames")
+        return 1
+    return config.dino.every
+
+
+@cache
+def warn_once(message: str) -> None:
+    log.warning(message)
 
 
 @cache

@@ -7,6 +7,7 @@ from time import perf_counter
 import torch
 
 from retracker.media.sources import FrameSource
+from retracker.stages.dino.step import between_looks
 from retracker.tracking.keyframes import FORWARD_LANES, Keyframes
 from retracker.tracking.memory import check_room, format_bytes, free_memory
 from retracker.tracking.online import OnlineTracker
@@ -64,7 +65,7 @@ def plan_passes(
     tracks_bytes = check_room(num_points, num_frames, num_points if apart else int((counts > 1).sum()))
     num_runs = int(counts.clamp(max=FORWARD_LANES).sum())  # that are tracked at once, at most
     if num_runs <= MANY_POINTS:
-        return passes_of(keyframes, chunk_size, num_frames, backward=backward)
+        return passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
 
     cost = measure_cost(tracker, source, keyframes, min(TRIAL_POINTS, chunk_size))
     device = next(tracker.model.parameters()).device
@@ -78,7 +79,7 @@ def plan_passes(
         )
     if source.repeatable:
         chunk_size = min(chunk_size, max(TRIAL_POINTS, fitting))
-    passes = passes_of(keyframes, chunk_size, num_frames, backward=backward)
+    passes = passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
     if device.type != "cpu":  # a GPU takes hardly longer for many points than for those of the trial
         return passes
     return _with_estimate(passes, cost, num_runs, tracks_bytes + chunk_size * point_bytes)
@@ -119,7 +120,9 @@ def format_duration(seconds: float) -> str:
     return f"{hours:.1f} hours" if hours < 48 else f"{hours / 24:.1f} days"
 
 
-def passes_of(keyframes: Keyframes, chunk_size: int, num_frames: int | None, *, backward: bool) -> Passes:
+def passes_of(
+    keyframes: Keyframes, chunk_size: int, num_frames: int | None, *, backward: bool, dino_every: int = 1
+) -> Passes:
     """Passes of so many points each."""
     num_points = keyframes.num_points
     starts = range(0, max(1, num_points), max(1, chunk_size))
@@ -135,8 +138,16 @@ def passes_of(keyframes: Keyframes, chunk_size: int, num_frames: int | None, *, 
     for chunk_last, chunk_until in zip(last.split(starts.step), until.split(starts.step), strict=True):
         goes_back = chunk_last > chunk_until
         if goes_back.any():
-            steps += int(chunk_last[goes_back].max() - chunk_until[goes_back].min()) + 1
+            back = range(int(chunk_last[goes_back].max()), int(chunk_until[goes_back].min()) - 1, -1)
+            steps += len(from_regular_look(back, num_frames, dino_every))
     return Passes(chunks=chunks, steps=steps)
+
+
+def from_regular_look(back: range, num_frames: int, dino_every: int) -> range:
+    """The frames of a backward pass, begun so early that DINOv2's looks do not depend on its points."""
+    if not back:
+        return back
+    return range(between_looks(back[::-1], num_frames, dino_every)[-1], back.stop, -1)
 
 
 def _with_estimate(passes: Passes, cost: Cost, num_runs: int, peak_bytes: float) -> Passes:

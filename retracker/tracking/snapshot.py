@@ -21,6 +21,8 @@ from retracker.checkpoint import packaged, read_weights
 from retracker.cpu.accelerate import inference
 from retracker.media.resizing import SHORTEST_PX, finest_size
 from retracker.stages.config import SETTINGS, TrackingConfig
+from retracker.stages.dino.state import LastLook
+from retracker.stages.dino.step import blank_look
 from retracker.stages.patches.state import PatchTracks
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
@@ -28,15 +30,15 @@ from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_si
 from retracker.tracking.groups import SLOT_STEP, PointGroup
 from retracker.types import TensorStruct
 
-# 10 and 9 lack some settings in config;
+# 11 lacks look; 10 and 9 also some settings in config;
 # 8 also the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
 # 4 also lacks layers, verifier_state and previous; 3 also patch_tracks.
-SNAPSHOT_VERSION = 11
+SNAPSHOT_VERSION = 12
 OLDEST_VERSION = 3
 FIRST_WITH_CHECKSUM = 7
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
 # All but what people may edit.
-SUMMED_KEYS = ("size", "small", "previous", "previous_colours", "next_id", "born", "groups")
+SUMMED_KEYS = ("size", "small", "previous", "previous_colours", "look", "next_id", "born", "groups")
 STORED_NAMES = {"network": "state", "verifier": "verifier_state"}  # of fields of ``GroupState``
 AUTOCAST_DTYPES = {torch.float32, torch.bfloat16, torch.float16}  # a state may have any of them
 LARGEST = 2**31  # of sizes and counts: far beyond any that could be tracked
@@ -90,6 +92,15 @@ def read_snapshot(snapshot: Any, model: ReTracker, net: ReTracker) -> tuple[Trac
     elif not all(x.isfinite().all() for group in groups for x in group.state.tensors()):
         raise ValueError("this snapshot is damaged: some of its numbers are not finite")
     return config, groups
+
+
+def read_look(snapshot: Mapping[str, Any]) -> LastLook | None:
+    """DINOv2's last look, of a snapshot that ``read_snapshot`` has checked; None if it sees every frame."""
+    if snapshot.get("look") is None:
+        return None
+    if snapshot.get("small") is None:
+        raise damaged("small", "a height and a width", None)
+    return rebuild(plain(snapshot["look"]), blank_look(tuple(snapshot["small"])), "look")
 
 
 def check_snapshot(snapshot: object, net: nn.Module) -> None:

@@ -21,6 +21,7 @@ from retracker.results import TrackResult
 from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
+from retracker.stages.dino.step import between_looks
 from retracker.tracking.clips import ClipTracker
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
@@ -223,14 +224,26 @@ def correct(
     if was_detected:
         frames = range(max(frames.start, row - FOLLOWING), min(frames.stop, row + FOLLOWING + 1))
     alone = Keyframes(xy=own.xy, frame=rows, point=torch.zeros_like(rows))
-    driver = Driver(OnlineTracker(model, **options), Excerpt(source, frames))
-    tracks = driver.track(alone.within(frames), backward=True).finish()
+    tracks = _track_within(OnlineTracker(model, **options), source, alone, frames, len(numbers))
 
     mended = _with_track(result, column, tracks, frames, row if was_detected else None)
     if result.queries is None and result.keyframes is None:  # a table does not say who placed what
         mended = replace(mended, predicted=kept.table()[:, 1:] if len(kept.point) else None)
     queries = None if was_detected else keyframes.first_queries()
     return replace(mended, queries=queries, keyframes=keyframes.table())
+
+
+def _track_within(
+    tracker: OnlineTracker, source: FrameSource, keyframes: Keyframes, frames: range, num_frames: int
+) -> Tracks:
+    """The tracks in some frames, from the keyframes among them, with DINOv2's looks of the whole video."""
+    wider = between_looks(frames, num_frames, tracker.dino_every)
+    offset = frames.start - wider.start
+    inside = keyframes.within(frames)
+    inside = replace(inside, frame=inside.frame + offset)
+    result = Driver(tracker, Excerpt(source, wider)).track(inside, backward=True).finish()
+    tracks = Tracks(**{field.name: getattr(result, field.name) for field in fields(Tracks)})
+    return tracks.map(lambda x: x[offset : offset + len(frames)])
 
 
 def _with_track(

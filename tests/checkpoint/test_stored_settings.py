@@ -30,7 +30,7 @@ def test_a_file_states_every_setting_exactly_once(tiny, tmp_path):
     config, _ = read_weights(tmp_path / "net.safetensors")
     names = [name for name, _ in flatten(config["tracking"])]
     names += [name for key, name in SHORTHANDS.items() if key in config]
-    assert sorted(names) == sorted(SETTINGS)
+    assert sorted(names) == sorted(name for name in SETTINGS if not name.startswith("dino."))  # if changed
 
 
 def test_changed_settings_come_back(tiny, tmp_path):
@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 14
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "15"})
-    with pytest.raises(ValueError, match="version 15, and this ReTracker reads 1 to 14"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 15
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "16"})
+    with pytest.raises(ValueError, match="version 16, and this ReTracker reads 1 to 15"):
         load(tmp_path / "later.safetensors")
 
 

@@ -12,7 +12,10 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from small_net import small_dino_net
 
+from retracker import track
+from retracker.checkpoint import save_safetensors
 from retracker.commands import shell
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, write_tracks_csv
@@ -49,6 +52,32 @@ def test_queries_and_their_names_come_from_the_line_a_table_or_earlier_tracks(fo
         assert torch.equal(found[-1].tracks, found[0].tracks) and found[0].tracks[2, 1].tolist() == [30.5, 40]
     assert run("track clip.mp4 --queries q.csv --save npz --names ear,nose --end 3") == 0
     assert read_tracks(f"{CLIP}.npz").names == ("ear", "nose")
+
+
+@pytest.fixture
+def dino(folder, shallow):  # noqa: ARG001 -- it is built and loaded with one block
+    net = small_dino_net()
+    save_safetensors(net, net.config, folder / "dino.safetensors")
+    return net
+
+
+def test_dino_every_is_the_setting_of_that_name(run, dino):
+    assert run("track clip.mp4 --points 1,30,30 --save npz --ckpt dino.safetensors --dino-every 4") == 0
+    expected = track(dino, "clip.mp4", [[1, 30, 30]], config={"dino.every": 4})
+    assert torch.equal(read_tracks(f"{CLIP}.npz").tracks, expected.tracks)
+
+
+@pytest.mark.usefixtures("dino")
+@pytest.mark.parametrize(("every", "is_done"), [(1, True), (4, False)])
+def test_only_another_dino_every_makes_another_run(run, capsys, every, is_done):
+    line = "track clip.mp4 --points 0,30,30 --save npz --ckpt dino.safetensors --end 2"
+    assert run(line) == run(line, "--dino-every", every) == 0
+    assert ("which is done" in capsys.readouterr().out) == is_done
+
+
+def test_dino_every_is_refused_for_weights_without_dinov2(run, capsys):
+    assert run("track clip.mp4 --grid 2 --dino-every 4") == 2
+    assert "has no DINOv2; leave the option out, or add --ckpt dino" in capsys.readouterr().err
 
 
 def test_a_scale_adds_speeds_to_the_table(run):

@@ -35,6 +35,7 @@ def test_a_mistake_gets_one_line(capsys, tmp_path, monkeypatch):
             f"--port {port}": f"--port {port}: cannot listen there",
             "--max-upload-mb 0": "--max-upload-mb: expected a positive number, got 0",
             "--image-size -1": "--image-size: expected 32 px or more, got -1",
+            "--port 0 --dino-every 4": "--dino-every: tiny has no DINOv2",
             "missing.mp4": "missing.mp4: no such file",
             f"--port 0 {tmp_path}/typo/a.slp": "a.slp: no such file",
             f"{tmp_path}/notes.mp4": "notes.mp4: cannot be read as a video",

@@ -12,6 +12,7 @@ from importlib.util import find_spec
 import numpy as np
 import pytest
 import torch
+from small_net import small_dino_net
 
 from retracker.__main__ import main
 from retracker.export.check import Clip, FrameAnswers, check_graph, differences
@@ -193,3 +194,14 @@ def test_telemetry_is_off_before_onnxruntime_is_imported_unless_the_user_wants_i
     copied = shutil.copy(find_spec("retracker.export.runtime").origin, tmp_path)
     others = {name: value for name, value in os.environ.items() if name != "ORT_DISABLE_TELEMETRY"}
     assert subprocess.check_output([sys.executable, copied], env=others | given, text=True).strip() == seen
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("shallow")
+def test_a_graph_looks_at_every_frame_whatever_the_weights_store(frames, tmp_path):
+    pytest.importorskip("onnxruntime", reason="needs retracker[export]")
+    net = small_dino_net(every=4)
+    export(net, tmp_path, height=48, width=64, points=POINTS)
+    clip = Clip("clip", frames[:3], torch.tensor([[20.0, 30.0]] * POINTS), torch.tensor([0, 0, 0, 1]))
+    [check] = check_graph(net, tmp_path / "track.onnx", [clip])
+    assert check.stepwise.fine and check.alone.fine

@@ -50,6 +50,11 @@ def _add_model(parser: OneLineParser) -> None:
     add("--image-size", type=int, metavar="N", help=size)
 
 
+def _add_dino_every(parser: OneLineParser) -> None:
+    every = "run DINOv2 on one frame in N; 4 is about twice as fast (default: the model's)"
+    parser.add_argument("--dino-every", type=positive, metavar="N", help=every)
+
+
 def _add_output(parser: OneLineParser, formats: tuple[str, ...], default: str) -> None:
     add = parser.add_argument
     add("--save", default=default, help=f"comma-separated, of: {', '.join(formats)} (default: {default})")
@@ -134,6 +139,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--visible-threshold", type=float, metavar="P", help=visible)
     add("--compile", action="store_true", help="torch.compile: may be faster, after minutes of compiling")
     _add_model(parser)
+    _add_dino_every(parser)
     _add_output(parser, TRACK_FORMATS, default="npz,mp4")
     confident = f"of a position in DeepLabCut's file; 0 keeps hidden ones, too (default: {MIN_CONFIDENCE})"
     add("--min-confidence", type=float, metavar="P", help=confident)
@@ -246,6 +252,7 @@ def parse_demo(argv: Sequence[str] | None) -> argparse.Namespace:
     )
     add("--detector", type=Path, metavar="FILE", help="a detector of retracker learn, to apply to the video")
     _add_model(parser)
+    _add_dino_every(parser)
     add("--host", default="127.0.0.1", help="the address to listen on (default: 127.0.0.1)")
     add("--port", type=int, default=7860, help="0: any free port (default: 7860)")
     add("--max-upload-mb", type=int, default=500, metavar="N", help="upload limit (default: 500)")

@@ -27,6 +27,11 @@ class Backbone(nn.Module):
     offsets: tuple[float, ...]
     fine_zoom = 1.0  # above 1, ``forward`` also takes an image up to so much larger, for the finest level
 
+    @property
+    def token_stride(self) -> float | None:
+        """The pixels that a side of one of the ``frozen_tokens`` covers; None if there are none."""
+        return None
+
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"] | None:  # noqa: ARG002
         """What a frozen transformer makes of RGB in [0, 1], which ``forward`` then takes as ``tokens``.
 

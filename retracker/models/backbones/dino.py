@@ -51,6 +51,10 @@ class Dino(Backbone):
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         return self.body.frozen_tokens(self.normalise(images))
 
+    @property
+    def token_stride(self) -> float:
+        return self.body.stride
+
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.body.weight_target(),)
 
@@ -85,6 +89,10 @@ class DinoCnn(Backbone):
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         return self.dino.frozen_tokens(pad_to_multiple(self.normalise(images), GRID_STRIDE))
+
+    @property
+    def token_stride(self) -> float:
+        return self.dino.stride
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.dino.weight_target(), self.cnn.weight_target())

@@ -108,6 +108,10 @@ class XFeat(Backbone):
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"] | None:
         return None if self.dino is None else self.dino.frozen_tokens(images.float())
 
+    @property
+    def token_stride(self) -> float | None:
+        return None if self.dino is None else self.dino.body.stride
+
     def maps(self, image: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, ...]:
         """The maps of a standardised and padded image, coarse to fine, except a ``separate_fine`` one."""
         fine: tuple[Tensor, ...] = ()

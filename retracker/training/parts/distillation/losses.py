@@ -15,6 +15,8 @@ from retracker.devices import net_device
 from retracker.geometry.coords import cell_index, rescale
 from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
 from retracker.models.network import visible_probability
+from retracker.stages.dino.settings import EVERY_FRAME
+from retracker.stages.frame import EncodedFrame
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 from retracker.training.parts.distillation.data import draw_crops, with_some_cuts
@@ -79,8 +81,8 @@ def clip_losses(
     height, width = clip.video.shape[-2:]
     size = (height, width)
     working_size = min(image_size, MOST_ENLARGED * (height * width) ** 0.5)
-    student_encoder = OnlineTracker(student, working_size)
-    teacher_encoder = OnlineTracker(teacher, working_size)
+    student_encoder = OnlineTracker(student, working_size, config=EVERY_FRAME)
+    teacher_encoder = OnlineTracker(teacher, working_size, config=EVERY_FRAME)
     device = net_device(student)
     queries = clip.queries.to(device)
     known = is_known(clip)
@@ -88,7 +90,9 @@ def clip_losses(
     teacher_state = None
     for t, frame in enumerate(clip.video):
         encoded = student_encoder.encode(frame)
-        teacher_features = teacher_encoder.encode(frame).features
+        teacher_encoded = teacher_encoder.encode(frame)
+        assert isinstance(encoded, EncodedFrame) and isinstance(teacher_encoded, EncodedFrame)
+        teacher_features = teacher_encoded.features
         xy = rescale(queries.xy, size, encoded.net_size)[None]
         born = (queries.frame == t)[None]
         if state is not None and teacher_state is not None:

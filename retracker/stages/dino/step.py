@@ -1,0 +1,95 @@
+"""Which frames DINOv2 looks at, and where its tokens move in the others.
+
+All of it depends on the frames alone, so points stay independent. A look out of turn does not put off the
+next regular one: whoever starts at a regular look gets the tokens of one who started earlier.
+"""
+
+from dataclasses import replace
+
+import cv2
+import torch
+from jaxtyping import Float, UInt8
+from torch import Tensor
+
+from retracker.geometry.coords import read_image, rescale, sample_image, tile_centres
+from retracker.media.resizing import Size
+from retracker.stages.dino.settings import DinoConfig
+from retracker.stages.dino.state import LastLook
+from retracker.stages.motion.flow import SIDE, GridFlow, cell_centres
+
+WINDOW = 9  # pixels a side, over which noise and small errors of the flow average out
+
+
+def advance(
+    look: LastLook | None,
+    image: UInt8[Tensor, "3 h w"],
+    grey: UInt8[Tensor, "h w"],
+    flow: GridFlow | None,
+    config: DinoConfig,
+) -> LastLook:
+    """The look whose tokens serve a new frame: the last one while the ``flow`` explains it, else its own."""
+    t = 0 if look is None else look.num_frames
+    blurred = torch.from_numpy(cv2.blur(grey.numpy(), (WINDOW, WINDOW))).float()
+    if look is not None and t % config.every and flow is not None and flow.weight.any():
+        displacement = extended(look.displacement, flow)
+        if changed_share(look.blurred, blurred, displacement, config) <= config.max_changed_share:
+            return replace(look, displacement=displacement, latest=grey, num_frames=t + 1)
+    return LastLook(image=image, blurred=blurred, latest=grey, num_frames=t + 1)
+
+
+def carry(look: LastLook, tokens: Float[Tensor, "C h w"], stride: float) -> Float[Tensor, "C h w"]:
+    """Move the look's tokens, each of ``stride`` pixels a side, into the latest frame."""
+    if look.displacement is None:
+        return tokens
+    size = look.latest.shape[0], look.latest.shape[1]
+    _, rows, columns = tokens.shape
+    padded_size = round(rows * stride), round(columns * stride)
+    centres = tile_centres(padded_size, rows, columns).flatten(0, 1)
+    origins = centres + read(on_grid(look.displacement), size, centres)
+    return read(tokens.float(), padded_size, origins).T.unflatten(1, (rows, columns))
+
+
+def between_looks(frames: range, num_frames: int, every: int) -> range:
+    """Some of a video's frames, with those from the regular look before them to that after them.
+
+    Forward, the looks are counted from the video's first frame, and backward from its last. Tracking these
+    frames in either direction gives the tokens of the whole video.
+    """
+    return range(frames.start - frames.start % every, frames.stop + (num_frames - frames.stop) % every)
+
+
+def blank_look(size: Size) -> LastLook:
+    """A look at a black frame that has been carried: what the state looks like."""
+    black = torch.zeros(3, *size, dtype=torch.uint8)
+    look = advance(None, black, black[0], None, DinoConfig())
+    return replace(look, displacement=torch.zeros(SIDE**2, 2))
+
+
+def extended(displacement: Float[Tensor, "K 2"] | None, flow: GridFlow) -> Float[Tensor, "K 2"]:
+    """The way back to the look, from one frame later."""
+    if displacement is None:
+        return -flow.motion
+    return read(on_grid(displacement), flow.size, flow.start) - flow.motion
+
+
+def changed_share(
+    then: Float[Tensor, "h w"],
+    now: Float[Tensor, "h w"],
+    displacement: Float[Tensor, "K 2"],
+    config: DinoConfig,
+) -> float:
+    """The share of the flow's cells that show something else than it has brought there since the look."""
+    height, width = now.shape
+    centres = cell_centres(height, width, now.device)
+    difference = read_image(now, centres) - read_image(then, centres + displacement)
+    return float((difference.abs() > config.changed_grey).float().mean())
+
+
+def on_grid(displacement: Float[Tensor, "K 2"]) -> Float[Tensor, "2 side side"]:
+    return displacement.T.unflatten(1, (SIDE, SIDE))
+
+
+def read(values: Float[Tensor, "C h w"], size: Size, xy: Float[Tensor, "N 2"]) -> Float[Tensor, "N C"]:
+    """Bilinearly read a map that is stretched over ``size`` pixels; ``xy`` is on the host."""
+    in_cells = rescale(xy, size, (values.shape[1], values.shape[2]))
+    return sample_image(values[None], in_cells.to(values.device)[None])[0]
