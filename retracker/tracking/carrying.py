@@ -46,7 +46,7 @@ class TokenCarrier:
                 image = look.image.to(next(net.parameters()).device)
                 self._tokens = net.backbone.frozen_tokens(ops.to_unit_range(image[None]))
             assert self._tokens is not None
-            return dino.carry(look, self._tokens[0], stride)[None]
+            return dino.carry(look, self._tokens, stride)
 
 
 def can_carry(net: ReTracker) -> bool:

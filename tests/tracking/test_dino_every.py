@@ -106,8 +106,8 @@ def test_tokens_move_with_what_they_show():
     for frame in VIDEO[:4]:
         carrier.see(frame, SIZE, FOURTH)
     padded = 80, 96  # the tokens of 16 x 16 pixels reach beyond the frame
-    own_positions = tile_centres(padded, 5, 6).permute(2, 0, 1)
-    shift = (carry(carrier.look, own_positions, 16) - own_positions)[:, 1:3, 1:3]
+    own_positions = tile_centres(padded, 5, 6).permute(2, 0, 1)[None]
+    shift = (carry(carrier.look, own_positions, 16.0) - own_positions)[0, :, 1:3, 1:3]
     expected = torch.tensor([6.0, 3.0])[:, None, None].expand_as(shift)
     torch.testing.assert_close(shift, expected, atol=0.2, rtol=0)  # the flow's own error, in three frames
 

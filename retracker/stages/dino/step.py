@@ -8,14 +8,17 @@ from dataclasses import replace
 
 import cv2
 import torch
+from einops import rearrange
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.geometry.coords import read_image, rescale, sample_image, tile_centres
 from retracker.media.resizing import Size
+from retracker.models import ops
 from retracker.stages.dino.settings import DinoConfig
 from retracker.stages.dino.state import LastLook
 from retracker.stages.motion.flow import SIDE, GridFlow, cell_centres
+from retracker.types import FeatureLevel
 
 WINDOW = 9  # pixels a side, over which noise and small errors of the flow average out
 
@@ -37,16 +40,18 @@ def advance(
     return LastLook(image=image, blurred=blurred, latest=grey, num_frames=t + 1)
 
 
-def carry(look: LastLook, tokens: Float[Tensor, "C h w"], stride: float) -> Float[Tensor, "C h w"]:
+def carry(look: LastLook, tokens: Float[Tensor, "1 C h w"], stride: float) -> Float[Tensor, "1 C h w"]:
     """Move the look's tokens, each of ``stride`` pixels a side, into the latest frame."""
     if look.displacement is None:
         return tokens
     size = look.latest.shape[0], look.latest.shape[1]
-    _, rows, columns = tokens.shape
+    rows, columns = tokens.shape[-2:]
     padded_size = round(rows * stride), round(columns * stride)
     centres = tile_centres(padded_size, rows, columns).flatten(0, 1)
-    origins = centres + read(on_grid(look.displacement), size, centres)
-    return read(tokens.float(), padded_size, origins).T.unflatten(1, (rows, columns))
+    origins = centres + between_cells(look.displacement, size, centres)
+    level = FeatureLevel(map=tokens.float(), stride=stride, offset=stride / 2)
+    moved = ops.sample_patches(level, origins.to(tokens.device)[None], 0)
+    return rearrange(moved, "b (h w) 1 c -> b c h w", h=rows)
 
 
 def between_looks(frames: range, num_frames: int, every: int) -> range:
@@ -69,7 +74,7 @@ def extended(displacement: Float[Tensor, "K 2"] | None, flow: GridFlow) -> Float
     """The way back to the look, from one frame later."""
     if displacement is None:
         return -flow.motion
-    return read(on_grid(displacement), flow.size, flow.start) - flow.motion
+    return between_cells(displacement, flow.size, flow.start) - flow.motion
 
 
 def changed_share(
@@ -85,11 +90,7 @@ def changed_share(
     return float((difference.abs() > config.changed_grey).float().mean())
 
 
-def on_grid(displacement: Float[Tensor, "K 2"]) -> Float[Tensor, "2 side side"]:
-    return displacement.T.unflatten(1, (SIDE, SIDE))
-
-
-def read(values: Float[Tensor, "C h w"], size: Size, xy: Float[Tensor, "N 2"]) -> Float[Tensor, "N C"]:
-    """Bilinearly read a map that is stretched over ``size`` pixels; ``xy`` is on the host."""
-    in_cells = rescale(xy, size, (values.shape[1], values.shape[2]))
-    return sample_image(values[None], in_cells.to(values.device)[None])[0]
+def between_cells(values: Float[Tensor, "K 2"], size: Size, xy: Float[Tensor, "N 2"]) -> Float[Tensor, "N 2"]:
+    """Interpolate the values of the flow's cells at some pixels of a frame of this size."""
+    grid = rearrange(values, "(h w) c -> 1 c h w", h=SIDE)
+    return sample_image(grid, rescale(xy, size, (SIDE, SIDE))[None])[0]
