@@ -29,6 +29,7 @@ from retracker.cpu import (
     narrow,
     pixels,
     points,
+    smoothed,
     sparse,
     steering,
 )
@@ -38,6 +39,7 @@ from retracker.cpu.layers import Forward
 from retracker.cpu.threads import divided_threads, spare_threads, threads_for_kernels
 from retracker.models import ops as network
 from retracker.models.attention import Attention
+from retracker.models.backbones.cnn import Smoothing
 from retracker.models.dispatch import Kernels, using
 from retracker.stages import ops as tracker
 from retracker.stages.tracker import ReTracker
@@ -49,7 +51,9 @@ LAYERS: Mapping[type, Callable[[Any], Forward | None]] = {
     nn.GELU: layers.row_layers,
     nn.Conv2d: layers.convolutions,
     nn.Sequential: lambda module: layers.sequence(module) or narrow.narrow_layers(module),
+    Smoothing: layers.convolutions,
     nn.AvgPool2d: layers.average_pool,
+    nn.MaxPool2d: layers.max_pool,
     nn.GRUCell: layers.gru_cell,
 }
 # For networks with ``fast_cpu``, on x86 processors.
@@ -60,6 +64,7 @@ NETWORK_OPERATORS: Kernels = {
     network.normalise: sparse.normalise,
     network.average_pool: maps.average_pool,
     network.add_upsampled: maps.add_upsampled,
+    network.add_resampled: maps.add_resampled,
     network.relu_of_sum_with_sine: maps.relu_of_sum_with_sine,
     network.rotate: attention.rotate,
     network.attention: attention.attention,
@@ -247,7 +252,10 @@ def _with_kernels(module: nn.Module, sparse_level: bool) -> nn.Module:
         for name, part in module._modules.items()
     }
     if type(module) in LAYERS and not _is_customised(module):
-        kernel = (sparse.sparse_layers(module) if sparse_level else None) or LAYERS[type(module)](module)
+        deferred = (
+            (sparse.sparse_layers(module) or smoothed.deferred_smoothing(module)) if sparse_level else None
+        )
+        kernel = deferred or LAYERS[type(module)](module)
         if kernel is not None:
             replica.forward = partial(_run, kernel, module)
     return replica

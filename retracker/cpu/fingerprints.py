@@ -23,6 +23,7 @@ TESTED = MappingProxyType(
         "normalise": "cfbd9d222f15",
         "average_pool": "fe58dc100b4e",
         "add_upsampled": "a35d756cfbe3",
+        "add_resampled": "0d665e1e732d",
         "relu_of_sum_with_sine": "817f02dfaa57",
         "rotate": "2fbd86630a8d",
         "attention": "13e36f16acfa",

@@ -37,6 +37,7 @@ ROWS = 16
 TILES = 8
 # Winograd's F(4 x 4, 3 x 3) takes a quarter of a convolution's products (Lavin & Gray 2016). This is its G.
 WINOGRAD = np.array([[6, 0, 0], [-4, -4, -4], [-4, 4, -4], [1, 2, 4], [1, -2, 4], [0, 0, 24]]) / 24
+TILE = 4  # cells a side that it computes at once
 Weights = tuple[Array, Array]
 # Integers (h w), the flat index at which each row starts, its step, and in how many equal runs it lies, one
 # below the other: so neighbouring cells of a convolution share their numbers.
@@ -117,26 +118,27 @@ def convolve(
 
 
 @jit
-def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, rows: Pair) -> None:
+def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, tiles: Array) -> None:
     """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more.
 
-    It computes the tiles whose first row is among the ``rows``.
+    It computes some ``tiles``, which are counted row by row.
     """
     _, width, channels = image.shape
     across = (width + 3) // 4
-    start, end = (rows[0] + 3) // 4 * across, (rows[1] + 3) // 4 * across
     half = np.empty(36 * LANES, np.float32)  # a tile that is transformed along one axis
     tile = np.empty((36, channels), np.float32)
     products = np.empty((TILES, 36, out.shape[2]), np.float32)
     integers, starts, steps = _buffers(TILES * 36, channels)
-    for first in range(start, end, TILES):
-        count = min(TILES, end - first)
+    for first in range(0, len(tiles), TILES):
+        count = min(TILES, len(tiles) - first)
         for n in range(count):
-            _read_tile(image, (first + n) // across * 4 - 1, (first + n) % across * 4 - 1, half, tile)
+            number = tiles[first + n]
+            _read_tile(image, number // across * 4 - 1, number % across * 4 - 1, half, tile)
             _quantise(tile, integers, steps, 36 * n)
         _multiply((integers, starts, steps, np.intp(1)), count, weights, products, np.intp(0), -np.inf)
         for n in range(count):
-            _write_tile(products, n, half, out, (first + n) // across * 4, (first + n) % across * 4, least)
+            number = tiles[first + n]
+            _write_tile(products, n, half, out, number // across * 4, number % across * 4, least)
 
 
 @inline

@@ -16,10 +16,11 @@ from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_weights
 
 from retracker.cpu import maps
-from retracker.cpu.gemm import Pair, convolve, convolve_tiles, linear, pack, pack_tiles
+from retracker.cpu.gemm import TILE, Pair, convolve, convolve_tiles, linear, pack, pack_tiles
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
 from retracker.cpu.simd import LANES
 from retracker.cpu.threads import in_parts
+from retracker.models.backbones.cnn import Smoothing
 
 Forward = Callable[..., Tensor]
 CONVOLUTION = "cb?r?"  # see ``_letter``
@@ -64,6 +65,14 @@ def average_pool(layer: Any) -> Forward | None:
     return forward
 
 
+def max_pool(layer: Any) -> Forward | None:
+    """The ``nn.MaxPool2d`` of a ResNet."""
+    geometry = layer.kernel_size, layer.stride, layer.padding, layer.dilation
+    return (
+        maps.max_pool if geometry == (3, 2, 1, 1) and not (layer.ceil_mode or layer.return_indices) else None
+    )
+
+
 def gru_cell(layer: Any) -> Forward | None:
     """An ``nn.GRUCell``."""
     return GruCell(layer) if layer.bias else None
@@ -75,7 +84,7 @@ def leaves(module: nn.Module) -> list[Any]:
 
 
 def is_plain_convolution(layer: Any) -> bool:
-    if type(layer) is not nn.Conv2d or isinstance(layer.padding, str):
+    if type(layer) not in (nn.Conv2d, Smoothing) or isinstance(layer.padding, str):
         return False
     return (layer.padding_mode, layer.dilation, layer.groups) == ("zeros", (1, 1), 1)
 
@@ -144,19 +153,20 @@ class ConvLayers:
 
     @cached_property
     def steps(self) -> list["Convolution"]:
-        return [self._step(*layers) for layers in self.fused]
+        return [convolution_of(*layers) for layers in self.fused]
 
-    @staticmethod
-    def _step(conv: Any, *following: Any) -> "Convolution":
-        weight, bias = conv.weight, conv.bias
-        norms: list[Any] = [layer for layer in following if type(layer) is nn.BatchNorm2d]
-        for norm in norms:
-            weight, bias = fuse_conv_bn_weights(
-                weight, bias, norm.running_mean, norm.running_var, norm.eps, norm.weight, norm.bias
-            )
-        relu = any(type(layer) is nn.ReLU for layer in following)
-        kernel = array(weight.permute(2, 3, 1, 0))
-        return Convolution(kernel, bias_of(weight, bias), conv.stride, conv.padding, relu)
+
+def convolution_of(conv: Any, *following: Any) -> "Convolution":
+    """A convolution that is fused with the batch norm and the ReLU among the ``following`` layers."""
+    weight, bias = conv.weight, conv.bias
+    norms: list[Any] = [layer for layer in following if type(layer) is nn.BatchNorm2d]
+    for norm in norms:
+        weight, bias = fuse_conv_bn_weights(
+            weight, bias, norm.running_mean, norm.running_var, norm.eps, norm.weight, norm.bias
+        )
+    relu = any(type(layer) is nn.ReLU for layer in following)
+    kernel = array(weight.permute(2, 3, 1, 0))
+    return Convolution(kernel, bias_of(weight, bias), conv.stride, conv.padding, relu)
 
 
 class GruCell:
@@ -205,7 +215,9 @@ class Convolution:
 
         def compute(part: slice) -> None:
             if self.tiled:
-                convolve_tiles(image, self.weights, self.least, out, (part.start, part.stop))
+                across = -(-columns // TILE)
+                first, end = (-(-row // TILE) * across for row in (part.start, part.stop))
+                convolve_tiles(image, self.weights, self.least, out, np.arange(first, end))
             else:
                 convolve(image, self.weights, self.geometry, self.least, out, (part.start, part.stop))
 

@@ -18,6 +18,7 @@ from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, vi
 from retracker.cpu.layers import Linear, on_rows
 from retracker.cpu.maps import cells_of
 from retracker.cpu.simd import BLOCK, LANES, exp, largest, load, prefetch, store, to_index
+from retracker.cpu.smoothed import SmoothedMap
 from retracker.cpu.sparse import SparseMap
 from retracker.types import Estimate, FeatureLevel
 
@@ -111,6 +112,8 @@ def _maps_around(level: FeatureLevel, xy: Tensor, radius: int) -> tuple[Array, A
     if isinstance(cells, SparseMap) and not cells.filled and cells.min_norm is not None:
         corner = np.floor(at)
         return cells.windows(corner - np.float32(radius), 2 * radius + 2), at - corner + np.float32(radius)
+    if isinstance(cells, SmoothedMap) and not cells.filled and cells.min_norm is not None:
+        return cells.known_around(at, radius)[None], at
     return cells_of(cells)[None], at
 
 

@@ -15,6 +15,7 @@ from retracker.cpu.jit import Array, Unsupported, array, inline, jit
 from retracker.cpu.layers import bias_of, is_plain_convolution, leaves
 from retracker.cpu.maps import normalise_cell
 from retracker.cpu.simd import LANES, at_least, load, store, to_index
+from retracker.cpu.smoothed import SmoothedMap
 
 # The first layer, in pixels; it has a stride of 2, and leads from RGB to LANES channels. The second is 3 x 3.
 SIDE = 6
@@ -37,6 +38,8 @@ def normalise(x: Tensor, dim: int, min_norm: float) -> Tensor:
     """The kernel of ``ops.normalise``; a sparse map stays sparse."""
     if isinstance(x, SparseMap) and not x.filled and x.min_norm is None and dim == 1:
         return x.layers.deferred(x.image, min_norm)
+    if isinstance(x, SmoothedMap) and not x.filled and x.min_norm is None and dim == 1:
+        return SmoothedMap.of(x.image, x.convolution, min_norm)
     return maps.normalise(x, dim, min_norm)
 
 

@@ -5,7 +5,7 @@ but not once the operator is edited: it then runs as it is written, with a warni
 kernel as arguments.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import torch
 import torch.nn.functional as F
@@ -75,6 +75,14 @@ def add_upsampled(
 
 
 @operator
+def add_resampled(
+    cells: Float[Tensor, "B C H W"], other: Float[Tensor, "B C h w"], ratio: float, shift: float
+) -> Float[Tensor, "B C H W"]:
+    """A map plus another that is read at its cells, as by ``resample``."""
+    return cells + resample(other, cells.shape[-2:], ratio, shift)
+
+
+@operator
 def relu_of_sum_with_sine(
     first: Float[Tensor, "B C H W"], angles: Float[Tensor, "B C H W"], last: Float[Tensor, "B C H W"]
 ) -> Float[Tensor, "B C H W"]:
@@ -87,6 +95,24 @@ def pad_to_multiple(image: Float[Tensor, "B C H W"], multiple: int) -> Float[Ten
     height, width = image.shape[-2:]
     right, bottom = -width % multiple, -height % multiple
     return F.pad(image, (0, right, 0, bottom)) if right or bottom else image
+
+
+def resample(
+    level: Float[Tensor, "B C H W"], size: Sequence[int], ratio: float, shift: float
+) -> Float[Tensor, "B C h w"]:
+    """Bilinearly read a map at its cells ``ratio * i + shift``; beyond the map its border is repeated.
+
+    A level of (stride, offset) (s, o) is read at the cells of (s', o') with ratio s'/s and shift (o' - o)/s.
+    """
+    level = level.permute(0, 2, 3, 1)  # with the channels last, whole cells are picked at once
+    for dim, count in zip((1, 2), size, strict=True):
+        last = level.shape[dim] - 1
+        at = (torch.arange(count, device=level.device, dtype=torch.float32) * ratio + shift).clamp(0, last)
+        low = at.floor().long()
+        weight = (at - low).to(level.dtype).reshape([-1, 1, 1] if dim == 1 else [-1, 1])
+        high = (low + 1).clamp(max=last)
+        level = torch.lerp(level.index_select(dim, low), level.index_select(dim, high), weight)
+    return level.permute(0, 3, 1, 2)
 
 
 # Attention.

@@ -65,6 +65,9 @@ class Examples:
     def normalise(self) -> tuple:
         return self.normal(1, 20, 1, 3) * self.floats([10.0, 1.0, 0.01]), 1, 0.5
 
+    def add_resampled(self) -> tuple:
+        return self.normal(1, 32, 9, 7), self.normal(1, 32, 3, 3), 0.4, -0.3
+
     def average_pool(self) -> tuple:
         return self.normal(1, 3, 5, 7), 3
 

@@ -4,7 +4,7 @@ import pytest
 import torch
 from torch import nn
 
-from retracker.cpu.layers import average_pool, convolutions, gru_cell, row_layers, sequence
+from retracker.cpu.layers import average_pool, convolutions, gru_cell, max_pool, row_layers, sequence
 
 
 @pytest.fixture(autouse=True)
@@ -69,6 +69,16 @@ def test_convolutions_of_any_shape_with_norm_and_relu(shape, size):
 def test_pooling_is_torchs():
     layer, x = nn.AvgPool2d(4), torch.randn(1, 3, 8, 12)
     torch.testing.assert_close(average_pool(layer)(x), layer(x))
+
+
+@pytest.mark.parametrize("size", [(1, 1), (5, 8), (6, 7)])
+def test_a_resnets_pooling_is_torchs_to_the_bit(size):
+    layer, x = nn.MaxPool2d(3, stride=2, padding=1), torch.randn(1, 32, *size)
+    assert torch.equal(max_pool(layer)(x), layer(x))
+
+
+def test_other_pooling_of_maxima_stays_torchs():
+    assert max_pool(nn.MaxPool2d(2)) is None
 
 
 @pytest.mark.parametrize("state", [None, torch.linspace(-1, 1, 5 * 20).view(5, 20)])

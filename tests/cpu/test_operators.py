@@ -10,6 +10,7 @@ from retracker.cpu.accelerate import (
     NETWORK_OPERATORS,
     TRACKER_OPERATORS,
     accelerate,
+    has_avx2,
     inference,
     tracking_kernels,
 )
@@ -127,6 +128,13 @@ def test_a_kernel_agrees_with_its_operator_on_the_example(operator):
 def test_a_kernel_agrees_with_its_operator_in_other_cases(case):
     operator, *arguments = CASES[case]
     assert_same(KERNELS[operator](*arguments), operator(*arguments))
+
+
+@pytest.mark.skipif(not has_avx2(), reason="on this CPU nothing is accelerated")
+@pytest.mark.parametrize(("ratio", "shift"), [(0.4, -0.3), (0.5, -0.46875), (0.25, 0.0)])
+def test_resampling_rounds_as_in_the_releases_that_ran_it_in_pytorch(ratio, shift):
+    arguments = normal(1, 64, 13, 9), normal(1, 64, 5, 4), ratio, shift
+    assert torch.equal(KERNELS[ops.add_resampled](*arguments), ops.add_resampled(*arguments))
 
 
 def test_the_flow_between_two_photographs_is_that_of_the_operator():

@@ -11,6 +11,7 @@ from torch import Tensor, nn
 from retracker.models import ops
 from retracker.models.attention import zero_init
 from retracker.models.ops import pad_to_multiple as pad_to_multiple
+from retracker.models.ops import resample as resample
 from retracker.types import FeatureLevel, FeaturePyramid
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
@@ -154,21 +155,3 @@ def zero_residual(channels: int, hidden: int) -> nn.Sequential:
     """A small convolutional correction to a map that starts as nothing."""
     last = zero_init(nn.Conv2d(hidden, channels, 1))
     return nn.Sequential(nn.Conv2d(channels, hidden, 3, padding=1), nn.ReLU(), last)
-
-
-def resample(
-    level: Float[Tensor, "B C H W"], size: Sequence[int], ratio: float, shift: float
-) -> Float[Tensor, "B C h w"]:
-    """Bilinearly read a map at its cells ``ratio * i + shift``; beyond the map its border is repeated.
-
-    A level of (stride, offset) (s, o) is read at the cells of (s', o') with ratio s'/s and shift (o' - o)/s.
-    """
-    level = level.permute(0, 2, 3, 1)  # with the channels last, whole cells are picked at once
-    for dim, count in zip((1, 2), size, strict=True):
-        last = level.shape[dim] - 1
-        at = (torch.arange(count, device=level.device, dtype=torch.float32) * ratio + shift).clamp(0, last)
-        low = at.floor().long()
-        weight = (at - low).to(level.dtype).reshape([-1, 1, 1] if dim == 1 else [-1, 1])
-        high = (low + 1).clamp(max=last)
-        level = torch.lerp(level.index_select(dim, low), level.index_select(dim, high), weight)
-    return level.permute(0, 3, 1, 2)

@@ -8,12 +8,12 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
+from retracker.models import ops
 from retracker.models.backbones.backbone import (
     Backbone,
     ImageNetNormalise,
     WeightTarget,
     pad_to_multiple,
-    resample,
 )
 from retracker.types import FeaturePyramid
 
@@ -136,7 +136,7 @@ class TopDown(nn.Module):
         project = partial(nn.Conv2d, kernel_size=1, bias=not standardise)  # which would remove a bias
         self.lateral = nn.ModuleList(project(a, b) for a, b in zip(in_channels, out, strict=True))
         self.handed = nn.ModuleList(project(a, b) for a, b in zip(channels[:-1], out, strict=True))
-        smooth = [nn.Conv2d(c, c, 3, padding=1) for c in out]
+        smooth = [Smoothing(c) for c in out]
         for convolution in smooth:
             nn.init.dirac_(convolution.weight)  # starts as the plain sum
         self.smooth = nn.ModuleList(smooth)
@@ -153,8 +153,15 @@ class TopDown(nn.Module):
                 gain = COARSER_GAIN_IN_FINEST if i == len(finer) - 1 else COARSER_GAIN
                 detail = standardised(detail)
                 coarser = gain * standardised(coarser)
-            maps.append(self.smooth[i](detail + resample(coarser, own.shape[-2:], ratio, shift)))
+            maps.append(self.smooth[i](ops.add_resampled(detail, coarser, ratio, shift)))
         return maps
+
+
+class Smoothing(nn.Conv2d):
+    """A level's last layer. Do not write into its input: the CPU backend reads it when points need a cell."""
+
+    def __init__(self, channels: int) -> None:
+        super().__init__(channels, channels, 3, padding=1)
 
 
 def standardised(level: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:

@@ -1,15 +1,15 @@
 """Frozen DINOv2 beside a backbone that is trained already."""
 
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 import torch.nn.functional as F
 from jaxtyping import Float
 from torch import Tensor, nn
 
+from retracker.models import ops
 from retracker.models.attention import zero_init
-from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, if_known, resample
+from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, if_known
 from retracker.models.backbones.dino import DinoBody
 from retracker.models.backbones.dino_layouts import DIGESTS, published_names
 from retracker.types import FeatureLevel
@@ -45,10 +45,10 @@ class DinoJoin(nn.Module):
         tokens = self.body(self.normalise(images), **if_known(tokens))
         ratio = level.stride / self.body.stride
         shift = (level.offset - self.body.offset) / self.body.stride
-        on_cells = partial(resample, size=level.map.shape[-2:], ratio=ratio, shift=shift)
         detail = self.from_map(level.map * level.map.shape[1] ** 0.5)
-        correction = self.to_map(F.gelu(on_cells(self.from_tokens(tokens)) + detail))
-        return replace(level, map=F.normalize((on_cells(tokens) + correction).float(), dim=1))
+        correction = self.to_map(F.gelu(ops.add_resampled(detail, self.from_tokens(tokens), ratio, shift)))
+        cells = ops.add_resampled(correction, tokens, ratio, shift)
+        return replace(level, map=F.normalize(cells.float(), dim=1))
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """What ``forward`` takes as ``tokens``."""
