@@ -68,6 +68,18 @@ models:
     - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, 2.2]
     - ["`small`", "a ResNet-18 and the same DINOv2-S, with a wider refiner", 18.4 MB, 1.2]
 
+dino_every:
+  method: >-
+    python tools/benchmark.py --ckpt NAME --dino-every 4 --threads 1 --frames 12 --points N, the median of five alternating runs;
+    the scores as in davis, in four orientations, and in eight, with tracking.dino.every=1 and 4
+  machine: one core of an otherwise idle AMD EPYC with AVX-512
+  columns: [weights, DINOv2 looks at, "frames/s, 20 points", "frames/s, 100 points", AJ on DAVIS, right / wrong on the development videos]
+  rows:
+    - ["`dino`", every frame, 8.1, 7.4, 73.7, 77.6 / 6.6]
+    - ["`dino`", every fourth, 18.5, 15.1, 73.2, 78.0 / 5.4]
+    - ["`small`", every frame, 6.4, 5.3, 72.2, 70.8 / 10.9]
+    - ["`small`", every fourth, 13.1, 9.2, 72.1, 74.5 / 8.5]
+
 eight:
   method: >-
     python -m retracker.eval benchmark=tracks_folder on the development videos of the model card, one click;

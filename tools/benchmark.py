@@ -7,6 +7,8 @@ from a copy of its repository (--cotracker FOLDER, random weights), CoTracker3 o
 
 --jobs N times ``retracker track`` on a folder of videos, with one process and with N, from start to exit.
 
+--dino-every N times DINOv2 in every frame and in one of N, on frames of 640 x 480 or those of --video.
+
 --train measures a step of training instead, of any configuration: --train --help.
 """
 
@@ -21,6 +23,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -40,7 +43,7 @@ from retracker.commands.shell import find_device
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device
-from retracker.media.video import write_video
+from retracker.media.video import iterate_video, write_video
 from retracker.options import add_device
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
@@ -71,6 +74,9 @@ def main(argv: list[str] | None = None) -> int:
         return 2
     if arguments.table:
         show_table(speed_table(net, arguments))
+        return 0
+    if arguments.dino_every:
+        show({"DINOv2": speed_of_looks(net, arguments)})
         return 0
     video, xy = scene(arguments.frames, (arguments.size, arguments.size), arguments.points)
     if arguments.jobs:
@@ -108,6 +114,8 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--cotracker", type=Path, metavar="FOLDER", help="a copy of co-tracker's repository")
     parser.add_argument("--jobs", type=int, metavar="N", help="a folder of videos in N processes, beside one")
     parser.add_argument("--videos", type=int, default=4, help="in that folder, each of --frames frames")
+    parser.add_argument("--dino-every", type=int, metavar="N", help="beside DINOv2 in every frame")
+    parser.add_argument("--video", type=Path, help="for --dino-every: its first --frames frames are tracked")
     parser.add_argument("--json", type=Path, help="also write the numbers here")
     add_device(parser, default="cpu")
     return parser.parse_args(argv)
@@ -191,6 +199,29 @@ def speed_of_jobs(video: Tensor, xy: Tensor, arguments: argparse.Namespace) -> d
         rates = frame_rates(runs, arguments.videos * len(video), arguments.repeats)
     one, many = map(statistics.median, rates.values())
     return {"fps, one job": one, f"fps, {arguments.jobs} jobs": many, "ratio": many / one}
+
+
+def speed_of_looks(net: nn.Module, arguments: argparse.Namespace) -> dict[str, float]:
+    """Median frames per second of two streams that go on through the frames, there and back."""
+    if arguments.video is None:
+        video, _ = scene(arguments.frames, USUAL[1][0], 0)
+    else:
+        video = torch.stack(list(islice(iterate_video(arguments.video), arguments.frames)))
+    _, xy = scene(1, (video.shape[2], video.shape[3]), arguments.points)
+    frames = [*video, *video.flip(0)]
+
+    def go_on(tracker: OnlineTracker) -> None:
+        for frame in frames:
+            tracker.step(frame)
+
+    runs = {}
+    for name, every in (("all", 1), ("some", arguments.dino_every)):
+        tracker = OnlineTracker(net, config={"dino.every": every})
+        tracker.add_queries(xy)
+        runs[name] = partial(go_on, tracker)
+        runs[name]()  # weights are packed, and kernels compiled
+    slow, fast = map(statistics.median, frame_rates(runs, len(frames), arguments.repeats).values())
+    return {"fps, every frame": slow, f"fps, one in {arguments.dino_every}": fast, "ratio": fast / slow}
 
 
 def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict[str, float]]:

@@ -51,3 +51,12 @@ def test_jobs_are_timed_on_the_same_videos_and_threads_as_one_process(capsys, mo
     assert benchmark.main("--ckpt tiny --jobs 2 --videos 3 --size 64 --frames 2 --repeats 1".split()) == 0
     assert calls[1:] == [(1, "2", 3), (2, "1", 3)]
     assert "fps, 2 jobs" in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("shallow")
+def test_both_settings_of_dinov2_are_timed_on_the_same_frames(capsys, monkeypatch):
+    steps = []
+    monkeypatch.setattr(benchmark.OnlineTracker, "step", lambda tracker, _: steps.append(tracker.dino_every))
+    assert benchmark.main("--model small --dino-every 4 --frames 2 --repeats 1 --threads 1".split()) == 0
+    assert steps == 2 * (4 * [1] + 4 * [4])
+    assert "fps, one in 4" in capsys.readouterr().out
