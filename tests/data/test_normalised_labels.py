@@ -44,6 +44,7 @@ IN_PIXELS = {
     "whole numbers": (PIXELS.astype(np.uint8), {}),
     "most points rest in the corner": (only(FIRST_POINT, PIXELS, 0.3), {}),
     "a point moves in the corner": (only(FIRST_POINT, PIXELS / SIZE, PIXELS), {}),
+    "a point moves in the corner, and the others rest": (only(FIRST_POINT, PIXELS / SIZE, PIXELS[0]), {}),
     "the centre of the first pixel alone": (np.full((8, 3, 2), 0.5), {}),
     "placeholders of 0": (only(AT_THE_ENDS, PIXELS, 0), {}),
     "placeholders of -1": (only(AT_THE_ENDS, PIXELS, -1), {}),

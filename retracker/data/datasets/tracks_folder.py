@@ -79,13 +79,16 @@ def check_pixels(xy: Float[np.ndarray, "K 2"], where: str) -> None:
     within_one = xy[(np.abs(xy) <= 1).all(-1)]
     if not (within_one % 0.5).any():  # corners and centres of pixels, or placeholders such as 0 and -1
         return
-    distinct = np.unique(xy[:, 0] + 1j * xy[:, 1])  # a placeholder or a resting point counts once
-    is_near = np.maximum(np.abs(distinct.real), np.abs(distinct.imag)) <= NORMALISED_REACH
-    if is_near.mean() > 0.5:
+    # Among the distinct positions, a placeholder or a resting point counts once.
+    if _is_mostly_near_origin(xy) and _is_mostly_near_origin(np.unique(xy, axis=0)):
         raise ValueError(
             f"{where}: expected positions in pixels, got normalised ones. If they run from 0 to 1, save "
             "tracks * [width, height]; if from -1 to 1, (tracks + 1) / 2 * [width, height]"
         )
+
+
+def _is_mostly_near_origin(xy: Float[np.ndarray, "K 2"]) -> bool:
+    return bool((np.abs(xy) <= NORMALISED_REACH).all(-1).mean() > 0.5)
 
 
 def _visible_positions(stored: Stored) -> Float[np.ndarray, "K 2"]:
