@@ -71,7 +71,7 @@ models:
 dino_every:
   method: >-
     python tools/benchmark.py --ckpt NAME --dino-every 4 --threads 1 --frames 12 --points N, the median of five alternating runs;
-    the scores as in davis, in four orientations, and in eight, with tracking.dino.every=1 and 4
+    AJ in four orientations as in the table davis, and right / wrong as in the table eight, with tracking.dino.every=1 and 4
   machine: one core of an otherwise idle AMD EPYC with AVX-512
   columns: [weights, DINOv2 looks at, "frames/s, 20 points", "frames/s, 100 points", AJ on DAVIS, right / wrong on the development videos]
   rows:

@@ -51,7 +51,7 @@ def _add_model(parser: OneLineParser) -> None:
 
 
 def _add_dino_every(parser: OneLineParser) -> None:
-    every = "run DINOv2 on one frame in N; 4 is about twice as fast (default: the model's)"
+    every = "run DINOv2 on one frame in N; 4 tracks a few points twice as fast (default: the model's)"
     parser.add_argument("--dino-every", type=positive, metavar="N", help=every)
 
 
