@@ -1,11 +1,10 @@
 """``retracker track --check``: track back, and say which points do not return."""
 
-from argparse import Namespace
-
 from jaxtyping import Bool
 from torch import Tensor, nn
 
 from retracker.commands import points, shell
+from retracker.commands.batch_options import TrackOptions
 from retracker.media.sources import FrameSource, Window
 from retracker.progress import Stage
 from retracker.results import TrackResult
@@ -18,7 +17,7 @@ MAX_NAMED = 8  # points
 
 
 def run(
-    args: Namespace,
+    args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
     result: TrackResult,

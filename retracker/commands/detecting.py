@@ -1,7 +1,6 @@
 """``retracker track --queries detector.safetensors``."""
 
 import shlex
-from argparse import Namespace
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import NamedTuple
 from torch import nn
 
 from retracker.commands import points, shell
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.inputs import Video, is_live
 from retracker.detection.detector import Detector, read_detector
 from retracker.media.camera import source_name
@@ -27,11 +27,11 @@ UNUSED = ("check", "backward", "min_distance", "image_size", "dino_every", "poin
 TRY_STILLS = "for unrelated images, add --stills"
 
 
-def has_detector(args: Namespace) -> bool:
+def has_detector(args: TrackOptions) -> bool:
     return args.queries is not None and args.queries.suffix.lower() == ".safetensors"
 
 
-def check_options(args: Namespace) -> None:
+def check_options(args: TrackOptions) -> None:
     """Raise ValueError for options that do not go with a detector, or need one."""
     shell.refuse(
         (
@@ -54,13 +54,14 @@ def check_options(args: Namespace) -> None:
         chosen_detector(args)  # once, and not for each video
 
 
-def chosen_detector(args: Namespace) -> Detector:
+def chosen_detector(args: TrackOptions) -> Detector:
+    assert args.queries is not None
     detector = read_detector(args.queries)
     detector = detector.with_every_frame() if args.every_frame else detector
     return detector if args.animals is None else detector.with_animals(args.animals)
 
 
-def open_recording(args: Namespace, video: Video, window: Window) -> FrameSource:
+def open_recording(args: TrackOptions, video: Video, window: Window) -> FrameSource:
     """Its frames, or its stills. Raises ValueError for images that are no series, without --stills."""
     if args.stills:
         if is_video(Path(video.where)):
@@ -77,7 +78,7 @@ def open_recording(args: Namespace, video: Video, window: Window) -> FrameSource
         raise
 
 
-def print_unfamiliar(args: Namespace, sentences: Mapping[str, str]) -> None:
+def print_unfamiliar(args: TrackOptions, sentences: Mapping[str, str]) -> None:
     """Name the videos that are unlike the labelled ones, and say what helps."""
     for video, sentence in sentences.items():
         shell.say(f"{source_name(video)}: {sentence}")
@@ -98,13 +99,13 @@ def print_leaps(result: TrackResult) -> None:
         shell.say("if their names are wrong from the start, add a keyframe in the first frame")
 
 
-def without_unused(args: Namespace) -> Namespace:
+def without_unused(args: TrackOptions) -> TrackOptions:
     """Name and drop the options that a detector ignores: they make no other run, and no checked result."""
     unused = [name for name in UNUSED if has_detector(args) and getattr(args, name)]
     if unused:
         options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
         shell.say(f"{options}: without effect on a detector, which finds its points itself")
-    return Namespace(**vars(args) | dict.fromkeys(unused))
+    return TrackOptions(**vars(args) | dict.fromkeys(unused))
 
 
 class DetectorFacts(NamedTuple):
@@ -114,12 +115,13 @@ class DetectorFacts(NamedTuple):
     keyframes: Sequence[Sequence[float]]
 
 
-def facts_of(path: Path, detector: Detector) -> DetectorFacts:
-    return DetectorFacts(sha256(path.read_bytes()).hexdigest(), detector.keyframes.tolist())
+def facts_of(args: TrackOptions, detector: Detector) -> DetectorFacts:
+    assert args.queries is not None
+    return DetectorFacts(sha256(args.queries.read_bytes()).hexdigest(), detector.keyframes.tolist())
 
 
 def run(
-    args: Namespace,
+    args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
     detector: Detector,

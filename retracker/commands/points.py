@@ -1,6 +1,5 @@
 """The points of ``retracker track``: which queries are keyframes of one point, and what tracking takes."""
 
-from argparse import Namespace
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -10,6 +9,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from retracker.commands import shell, tables
+from retracker.commands.batch_options import TrackOptions
 from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
@@ -40,7 +40,7 @@ def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
 
 
 def join(
-    args: Namespace, queries: Float[Tensor, "K 3"], names: Names, source: FrameSource
+    args: TrackOptions, queries: Float[Tensor, "K 3"], names: Names, source: FrameSource
 ) -> tuple[Keyframes, Names]:
     """Make one point of the queries that share a name. The points of an earlier result stay as they were.
 
@@ -59,19 +59,19 @@ def join(
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
-def online_tracker(args: Namespace, model: nn.Module) -> RecordedTracker:
+def online_tracker(args: TrackOptions, model: nn.Module) -> RecordedTracker:
     return RecordedTracker(
         model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
     )
 
 
-def precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
+def precision(args: TrackOptions, model: nn.Module) -> AbstractContextManager:
     device = next(model.parameters()).device.type
     return torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
 
 
 def prepare(
-    args: Namespace,
+    args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
     keyframes: Keyframes,

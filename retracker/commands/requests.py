@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,8 @@ from typing import NamedTuple
 
 from torch import nn
 
-from retracker.commands import detecting, measure, shell, writing
+from retracker.commands import detecting, measuring, shell, writing
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.earlier_corrections import with_earlier_corrections
 from retracker.commands.inputs import is_live
 from retracker.commands.output_names import stored_name
@@ -26,7 +26,7 @@ from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.snapshot import digest, digest_of_tensors
 
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
-NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
+NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measuring.OPTIONS}
 NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "jobs", "part", "device", "compile"}
 NOT_OF_THE_RUN |= {"dino_every"}  # it is among the model's settings
 
@@ -49,7 +49,7 @@ class RunFacts(NamedTuple):
         return hashlib.sha256(json.dumps(self, sort_keys=True, default=str).encode()).hexdigest()[:24]
 
 
-def request_of(args: Namespace, video: str, source: FrameSource) -> Request:
+def request_of(args: TrackOptions, video: str, source: FrameSource) -> Request:
     """Describe the files that a run is to write."""
     kinds = shell.parse_formats(args.save, TRACK_FORMATS)
     formats = {kind: writing.format_options(kind, args, source) for kind in kinds}
@@ -66,7 +66,7 @@ def request_of(args: Namespace, video: str, source: FrameSource) -> Request:
 def identified(
     request: Request,
     name: str,
-    args: Namespace,
+    args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
     queries: Keyframes | Detector,
@@ -83,7 +83,7 @@ def identified(
 
 
 def run_hash(
-    args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
+    args: TrackOptions, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
 ) -> str:
     """What tells this run from others: its video, queries, weights and options."""
     video = video_facts(args.out, source.where, source.files)
@@ -97,13 +97,13 @@ def video_facts(out: Path, video: str, files: Sequence[Path]) -> list[str]:
 
 
 def run_facts(
-    args: Namespace, model: nn.Module, video: list[str], queries: Keyframes | Detector, names: Names
+    args: TrackOptions, model: nn.Module, video: list[str], queries: Keyframes | Detector, names: Names
 ) -> RunFacts:
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
     weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_stored()
     points_asked = (
-        detecting.facts_of(args.queries, queries)
+        detecting.facts_of(args, queries)
         if isinstance(queries, Detector)
         else digest_of_tensors(vars(queries))
     )

@@ -7,7 +7,6 @@ import shutil
 import signal
 import sys
 import warnings
-from argparse import Namespace
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, redirect_stdout, suppress
 from io import StringIO
@@ -152,7 +151,7 @@ def check_positive(option: str, value: int | None) -> None:
         raise ValueError(f"{option}: expected a positive number, got {value}")
 
 
-def check_numbers(args: Namespace, *positive: str) -> None:
+def check_numbers(args: Any, *positive: str) -> None:
     """Raise ValueError if one of these options is not positive, or --image-size only a few feature cells."""
     for name, value in pick(args, *positive).items():
         check_positive(f"--{name.replace('_', '-')}", value)
@@ -174,7 +173,7 @@ def load_model(ckpt: str, device: str, dino_every: int | None = None) -> nn.Modu
     return model.to(target)
 
 
-def move_to_faster_device(model: nn.Module, args: Namespace, num_points: int) -> None:
+def move_to_faster_device(model: nn.Module, args: Any, num_points: int) -> None:
     """With ``--device auto``, leave a GPU unused for points that the CPU should track sooner."""
     suits_gpu = args.compile or args.precision != "fp32" or args.image_size is not None
     if args.device != "auto" or suits_gpu or (gpu := best_device()) == "cpu":

@@ -1,12 +1,12 @@
 """``retracker track`` into the folder of a study's results, whose labels and review then count."""
 
-from argparse import Namespace
 from dataclasses import replace
 from pathlib import Path
 
 import torch
 
 from retracker.commands import detecting
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.result_files import Contents, ResultFiles
 from retracker.commands.shell import say
 from retracker.demo.saved_study import SavedStudy, study_at
@@ -17,22 +17,21 @@ from retracker.results import TrackResult, read_tracks
 from retracker.types import VideoTracks
 
 
-def study_of(args: Namespace) -> SavedStudy | None:
+def study_of(args: TrackOptions) -> SavedStudy | None:
     """Find the study whose videos a detector tracks. Raises ValueError if its project is damaged."""
     return study_at(args.out) if detecting.has_detector(args) else None
 
 
-def for_study(args: Namespace) -> Namespace:
+def for_study(args: TrackOptions) -> TrackOptions:
     """A study always gets its .npz files first, and its own project need not be given as keyframes."""
     if (study := study_of(args)) is None:
         return args
     say(f"the results include the labels and the review in {study.project}")
     is_own = args.keyframes is not None and args.keyframes.resolve() == study.project.resolve()
-    changes = {"save": f"npz,{args.save}", "keyframes": None if is_own else args.keyframes}
-    return Namespace(**vars(args) | changes)
+    return replace(args, save=f"npz,{args.save}", keyframes=None if is_own else args.keyframes)
 
 
-def with_labels(detector: Detector, args: Namespace, source: FrameSource) -> Detector:
+def with_labels(detector: Detector, args: TrackOptions, source: FrameSource) -> Detector:
     """Give a detector the study's labels of a video as keyframes."""
     if (study := study_of(args)) is None:
         return detector
@@ -45,7 +44,7 @@ def with_labels(detector: Detector, args: Namespace, source: FrameSource) -> Det
     return replace(detector, keyframes=torch.tensor(rows, dtype=torch.float64).reshape(-1, 4))
 
 
-def apply_review(args: Namespace, files: ResultFiles) -> None:
+def apply_review(args: TrackOptions, files: ResultFiles) -> None:
     """Put the study's edits into the .npz of this run, unless it has them."""
     if (study := study_of(args)) is None or "npz" not in files.written:
         return
@@ -54,7 +53,7 @@ def apply_review(args: Namespace, files: ResultFiles) -> None:
             say(f"{files.request.video}: {remark}")
 
 
-def with_review(result: VideoTracks, args: Namespace, files: ResultFiles) -> VideoTracks:
+def with_review(result: VideoTracks, args: TrackOptions, files: ResultFiles) -> VideoTracks:
     """Review a result whose .npz has just been written, for the formats that follow."""
     apply_review(args, files)
     return reviewed_tracks(files) if files.review() else result

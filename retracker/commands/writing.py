@@ -1,13 +1,13 @@
 """``retracker track``: writing a result in the chosen formats, and somewhere else if that fails."""
 
 import shutil
-from argparse import Namespace
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
-from retracker.commands import measure, shell, studies
+from retracker.commands import measuring, shell, studies
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.earlier_corrections import name_lacking_corrections
 from retracker.commands.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.commands.shell import FAILURES, Stop, say
@@ -24,7 +24,7 @@ from retracker.types import VideoTracks
 
 
 def write_result(
-    args: Namespace,
+    args: TrackOptions,
     files: ResultFiles,
     result: VideoTracks,
     contents: Contents,
@@ -88,7 +88,7 @@ def lost_formats(formats: Collection[str], failed: Collection[str]) -> list[str]
 
 
 def write_elsewhere(
-    args: Namespace, files: ResultFiles, formats: Sequence[str], result: VideoTracks, source: FrameSource
+    args: TrackOptions, files: ResultFiles, formats: Sequence[str], result: VideoTracks, source: FrameSource
 ) -> list[str]:
     """Write into a new folder in the first place that takes the first format; returns a line that says so."""
     for place in (".", None) if formats else ():  # None: the temporary folder
@@ -110,11 +110,11 @@ def write_format(
     result: VideoTracks,
     video: str,
     source: FrameSource,
-    args: Namespace,
+    args: TrackOptions,
     progress: Progress = silently,
 ) -> None:
     """Write one file, with the options that concern its format."""
-    motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
+    motion = measuring.motion_for(kind, args, result, float(source.pixel_aspect))
     remark = ""
     if TRACK_FORMATS[kind].only_confident:
         threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
@@ -125,13 +125,13 @@ def write_format(
     say(f"wrote {path}{remark}")
 
 
-def format_options(kind: str, args: Namespace, source: FrameSource) -> str:
+def format_options(kind: str, args: TrackOptions, source: FrameSource) -> str:
     """Those of ``write_format``, as text."""
     if TRACK_FORMATS[kind].has_images:
         return names_hash(source.images)
     if TRACK_FORMATS[kind].only_confident:
         return repr(shell.pick(args, "min_confidence"))
-    return repr(shell.pick(args, *measure.OPTIONS)) if kind in ("csv", "mp4") else ""
+    return repr(shell.pick(args, *measuring.OPTIONS)) if kind in ("csv", "mp4") else ""
 
 
 def reason_of(error: Exception) -> str:

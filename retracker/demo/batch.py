@@ -4,10 +4,9 @@ import logging
 import multiprocessing
 import os
 import sys
-from argparse import Namespace
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from threading import Thread
 from time import monotonic
@@ -16,9 +15,12 @@ from typing import Any, NamedTuple
 import torch
 
 from retracker import host
-from retracker.commands import shell, track
+from retracker.commands import shell
+from retracker.commands.batch import Batch
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.forecast import Forecast
 from retracker.commands.inputs import Video
+from retracker.commands.one_video import Outcome
 from retracker.commands.output_names import folded, output_names
 from retracker.demo.listing import KeyframeRows
 
@@ -40,7 +42,9 @@ class Report(NamedTuple):
 class BatchProcess:
     """Tracks videos through their keyframes. If the app ends in any way, it saves its state and stops."""
 
-    def __init__(self, args: Namespace, keyframes: Mapping[Path, KeyframeRows], others: list[Path]) -> None:
+    def __init__(
+        self, args: TrackOptions, keyframes: Mapping[Path, KeyframeRows], others: list[Path]
+    ) -> None:
         """``others`` are videos that are not to be tracked, but whose results need names of their own."""
         self._numbers = {video: n for n, video in enumerate(keyframes)}
         self._report = Report({}, {}, None)
@@ -99,17 +103,17 @@ class BatchProcess:
 
 
 @dataclass
-class AppBatch(track.Batch):
+class AppBatch(Batch):
     """A batch whose videos each have their own keyframes."""
 
     keyframes: Mapping[Path, KeyframeRows] = field(default_factory=dict)
     ended: dict[int, str] = field(default_factory=dict)
 
-    def args_for(self, video: Video) -> Namespace:
+    def args_for(self, video: Video) -> TrackOptions:
         rows = torch.tensor(self.keyframes[Path(video.where)], dtype=torch.float64).reshape(-1, 4)
-        return Namespace(**vars(super().args_for(video)), given_keyframes=rows)
+        return replace(super().args_for(video), given_keyframes=rows)
 
-    def finish(self, index: int, outcome: track.Outcome) -> None:
+    def finish(self, index: int, outcome: Outcome) -> None:
         super().finish(index, outcome)
         self.ended[index] = outcome.state
 
@@ -120,7 +124,11 @@ class AppBatch(track.Batch):
 
 
 def _run(
-    args: Namespace, keyframes: Mapping[Path, KeyframeRows], others: list[Path], reports: Any, lifeline: Any
+    args: TrackOptions,
+    keyframes: Mapping[Path, KeyframeRows],
+    others: list[Path],
+    reports: Any,
+    lifeline: Any,
 ) -> None:
     host.tolerate_any_text()
     if sys.platform != "win32":

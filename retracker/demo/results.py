@@ -1,9 +1,9 @@
 """The folder of results as the browser app sees it: which videos the present detector has tracked."""
 
 import time
-from argparse import Namespace
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
 from enum import StrEnum
 from functools import cache
 from itertools import count
@@ -11,14 +11,14 @@ from pathlib import Path
 from shutil import copyfile
 
 from retracker.commands import shell
-from retracker.commands.arguments import PARSE
-from retracker.commands.points import Names
+from retracker.commands.batch_options import TrackOptions
 from retracker.commands.requests import run_facts, video_facts
 from retracker.commands.result_folder import ResultFolder, Stamp, stamp_of
 from retracker.demo.listing import KeyframeRows, Summary
 from retracker.demo.project import DETECTOR
 from retracker.detection.detector import Detector
 from retracker.media.files import replacing
+from retracker.tracking.names import Names
 
 
 class State(StrEnum):
@@ -38,7 +38,7 @@ class Results(ResultFolder):
     def __init__(self, folder: Path, ckpt: str, device: str) -> None:
         super().__init__(folder)
         self.detector_file = folder / DETECTOR
-        self._options = [f"--out={folder}", "--save=npz", f"--ckpt={ckpt}", f"--device={device}"]
+        self._options = TrackOptions(out=folder, save="npz", ckpt=ckpt, device=device)
         self._run_of: Callable[[tuple[str, ...], KeyframeRows], str] | None = None
         self._hashing = ThreadPoolExecutor(max_workers=1, thread_name_prefix="hashing")
         self._fingerprints: dict[tuple[Path, Stamp], Future[list[str]]] = {}
@@ -46,9 +46,9 @@ class Results(ResultFolder):
     def close(self) -> None:
         self._hashing.shutdown(cancel_futures=True)
 
-    def arguments(self, detector_file: Path) -> Namespace:
-        """Build the command line of the batch, but for its videos."""
-        return PARSE["track"]([".", f"--queries={detector_file}", *self._options])
+    def arguments(self, detector_file: Path) -> TrackOptions:
+        """Give the options of the batch, but for its videos."""
+        return replace(self._options, queries=detector_file)
 
     def set_detector(self, detector: Detector, content: bytes) -> None:
         """Write the detector's file if it differs, and keep the earlier one."""

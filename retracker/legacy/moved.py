@@ -34,7 +34,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "commands.match_lists": "commands.match",
         "commands.methods": "benchmarks.methods",
         "commands.pose_scores": "benchmarks.methods",
-        "commands.track_queries": "commands.track",
+        "commands.track_queries": "commands.one_video",
         "commands.track_save": ("results.saving", "results.tracked_frames"),
         "data.crop": "data.augment",
         "data.datasets.k_epic": "data.datasets.kubric",

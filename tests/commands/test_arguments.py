@@ -10,6 +10,7 @@ from omegaconf import OmegaConf
 
 from retracker.__main__ import COMMANDS, main
 from retracker.commands import arguments, boost
+from retracker.commands.batch_options import TrackOptions
 from retracker.configuration import HelpAsked, compose_config, config_dir
 from retracker.matching import matcher, ransac
 from retracker.media import track_formats
@@ -50,6 +51,10 @@ def test_a_question_or_a_typo_is_answered_without_loading_torch(words, code, ans
     errors = [line for line in done.stderr.splitlines() if not line.startswith("import time:")]
     assert done.returncode == code and answer in done.stdout + "".join(errors)
     assert len(errors) == (code == 2) and not re.search(r"\| +torch$", done.stderr, re.MULTILINE)
+
+
+def test_the_options_of_a_batch_have_the_defaults_of_the_command():
+    assert TrackOptions(**vars(arguments.parse_track(["clip.mp4"]))) == TrackOptions(video=["clip.mp4"])
 
 
 def test_tracking_starts_without_the_slowest_imports_and_with_its_garbage_collector():

@@ -12,7 +12,7 @@ from stand_in_gpu import GPU, StandInGpu
 
 from retracker import devices, host, load
 from retracker.__main__ import main
-from retracker.commands import jobs, shell, track
+from retracker.commands import jobs, one_video, shell
 from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
@@ -94,7 +94,7 @@ def test_auto_leaves_few_points_to_the_cpu(num_points, threads, options, expecte
 def test_videos_with_few_points_get_jobs_on_the_cpu(points_of_b, expected, video, net, monkeypatch):
     def in_jobs(work, titles, num_jobs, _stop, *, on_cpu):
         chosen.append((work.__self__.args.device, num_jobs, on_cpu))
-        return [(index, track.Outcome("failed", code=2)) for index in range(len(titles))]
+        return [(index, one_video.Outcome("failed", code=2)) for index in range(len(titles))]
 
     chosen = []
     for name, num_points in (("a", 2), ("b", points_of_b)):

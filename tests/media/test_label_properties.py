@@ -19,8 +19,8 @@ from hypothesis import strategies as st
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film
 
 from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels, read_tracks
+from retracker.commands import one_video as command
 from retracker.commands import points as command_points
-from retracker.commands import track as command
 from retracker.demo.learner import labels_of
 from retracker.demo.project import Project, write_project
 from retracker.demo.review import open_labels, open_tracks, read_upload

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
+from retracker.commands.batch_options import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.options import LastCounts, OneLineParser, add_device, frame_rate, positive
 
@@ -21,8 +22,6 @@ SOLVERS = ("magsac", "ransac", "poselib")
 THRESHOLD_PX = 3.0
 MATCH_GRID, WARP_GRID = 32, 64  # points, and tiles, a side
 
-DEFAULT_GRID = 20  # points a side
-DEFAULT_SPACING = 8  # px
 SHEET_FRAMES = 6
 TRAIL = "12"
 FILE = "file"  # --descriptor for precomputed features
