@@ -2,15 +2,14 @@
 
 import importlib
 import os
-from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from retracker.legacy import moved
+from retracker.sample import SAMPLE_VIDEO as SAMPLE_VIDEO
 
 if TYPE_CHECKING:
     from retracker.checkpoint import load
-    from retracker.demo.study_table import Summary, summarise
     from retracker.detection.detector import Detector, read_detector
     from retracker.detection.proposals import propose
     from retracker.learning import learn
@@ -19,15 +18,16 @@ if TYPE_CHECKING:
     from retracker.media.labels.queries import Labels
     from retracker.media.labels.reading import read_labels
     from retracker.media.labels.records import Label, Provenance, StoredVideo
-    from retracker.media.setups import Setup
     from retracker.media.stills import Stills
     from retracker.media.units import Axes, Scale
-    from retracker.media.zones import Circle, Polygon
     from retracker.results import TrackResult, read_tracks
     from retracker.results.animals import exchange
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
     from retracker.stages.config import TrackingConfig
+    from retracker.study.table.setups import Setup
+    from retracker.study.table.study_table import Summary, summarise
+    from retracker.study.table.zones import Circle, Polygon
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
@@ -76,9 +76,6 @@ __all__ = [
     "warp",
 ]
 
-# A rendered clip to try ReTracker with. The command line calls it ``sample``.
-SAMPLE_VIDEO = Path(__file__).with_name("sample.mp4")
-
 # Read at MKL's first call. Else a product's last bits depend, on some processors, on where its numbers lie in
 # memory, and a point alone differs from the same point among others.
 os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
@@ -87,7 +84,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 _HOMES = MappingProxyType(
     {
         "Axes": "retracker.media.units",
-        "Circle": "retracker.media.zones",
+        "Circle": "retracker.study.table.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
@@ -98,14 +95,14 @@ _HOMES = MappingProxyType(
         "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
-        "Polygon": "retracker.media.zones",
+        "Polygon": "retracker.study.table.zones",
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
         "Scale": "retracker.media.units",
-        "Setup": "retracker.media.setups",
+        "Setup": "retracker.study.table.setups",
         "Stills": "retracker.media.stills",
         "StoredVideo": "retracker.media.labels.records",
-        "Summary": "retracker.demo.study_table",
+        "Summary": "retracker.study.table.study_table",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",
         "check": "retracker.tracking.video",
@@ -120,7 +117,7 @@ _HOMES = MappingProxyType(
         "read_detector": "retracker.detection.detector",
         "read_labels": "retracker.media.labels.reading",
         "read_tracks": "retracker.results",
-        "summarise": "retracker.demo.study_table",
+        "summarise": "retracker.study.table.study_table",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",
         "warp": "retracker.matching.matcher",

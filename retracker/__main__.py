@@ -59,7 +59,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if command in PARSE:
         arguments = with_wildcards_expanded(PARSE[command](rest))
         module = import_command(f"retracker.commands.{command.replace('-', '_')}")
-        shell = importlib.import_module("retracker.commands.shell")
+        shell = importlib.import_module("retracker.shell")
         importlib.import_module("retracker.cpu.threads").keep_to_quota()
         program = f"retracker {command} {getattr(arguments, 'action', '')}".rstrip()
         return shell.exit_code(program, lambda: module.run(arguments))

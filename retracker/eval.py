@@ -37,10 +37,10 @@ from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, find_files
 from retracker.benchmarks.runner import Evaluation, slug
 from retracker.checkpoint.pretrained import caching_in
-from retracker.commands.shell import INTERRUPTED, progress_bar, say
 from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
 from retracker.data.storage import Storage
 from retracker.media.files import write_text
+from retracker.shell import INTERRUPTED, progress_bar, say
 from retracker.stages.config import TrackingConfig
 from retracker.tracking.checks import check_probability
 

@@ -45,7 +45,6 @@ from retracker.checkpoint.pretrained import caching_in, external_parts
 from retracker.checkpoint.registers import as_trained, with_digest, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
 from retracker.commands.learn import print_overview, print_report
-from retracker.commands.shell import memory_advice, out_of_memory, say
 from retracker.configuration import (
     RunFailed,
     build_data,
@@ -71,6 +70,7 @@ from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.overrides import dotted, stated_keys
+from retracker.shell import memory_advice, out_of_memory, say
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted

@@ -1,6 +1,8 @@
 """Imports point one way, a file fits in the head, and a function on a screen."""
 
 import ast
+import subprocess
+import sys
 from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -12,17 +14,24 @@ from retracker.legacy.moved import MOVED, MOVED_NAMES, homes_of
 
 PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
-# From the bottom up: a module imports from its own layer and from those below it, never from those above.
-LAYERS = {
-    "shared": "types ranges defaults devices host heartbeat progress options "
-    "geometry media results visualize",
-    "tracker": "models stages tracking matching cpu checkpoint weights export legacy",
-    "framework": "configuration overrides data losses metrics training benchmarks labelling launch finishing",
-    "applications": "detection learning commands demo napari train eval __init__ __main__",
+# From the bottom up: a module imports from its own box and from those below it, never from those above.
+BOXES = {
+    "basics": "types ranges defaults devices host heartbeat progress options sample geometry",
+    "files": "media",
+    "results": "results visualize",
+    "network": "models stages legacy",
+    "tracker": "tracking matching cpu checkpoint weights export",
+    "data": "data",
+    "training": "configuration overrides losses metrics training benchmarks labelling launch finishing shell",
+    "detector": "detection learning",
+    "study": "study",
+    "front ends": "commands demo napari train eval __init__ __main__",
 }
-HEIGHTS = {name: height for height, names in enumerate(LAYERS.values()) for name in names.split()}
-# Tracking, as through torch.hub, works without the framework's libraries.
-LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEIGHTS["training"])
+HEIGHTS = {name: height for height, names in enumerate(BOXES.values()) for name in names.split()}
+# Tracking, as through torch.hub, works without the libraries of training.
+LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEIGHTS["data"])
+# Files that belong to a higher box than their folder.
+GUESTS = {"legacy/stretch.py": HEIGHTS["tracking"], "data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
 LAZY = {"retracker", "retracker.__main__", "retracker.legacy.moved"}  # they import the others only on demand
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
@@ -47,7 +56,7 @@ def imported_by_string(source: str) -> Iterator[str]:
 
 
 def height_of(name):
-    """The layer of an imported name. ``retracker`` itself is on top: it offers names of all layers."""
+    """The box of an imported name. ``retracker`` itself is on top: it offers names of all boxes."""
     top, _, rest = name.partition(".")
     if top != "retracker":
         return LIBRARY_HEIGHTS.get(top, 0)
@@ -55,8 +64,8 @@ def height_of(name):
 
 
 def upward_imports(file, source):
-    """What a file (its path in the package) imports from a layer above its own."""
-    own = HEIGHTS[file.partition("/")[0].removesuffix(".py")]
+    """What a file (its path in the package) imports from a box above its own."""
+    own = GUESTS.get(file) or HEIGHTS[file.partition("/")[0].removesuffix(".py")]
     names = [*imported(source), *imported_by_string(source)]
     return [f"{file} imports {name}" for name in names if height_of(name) > own]
 
@@ -78,11 +87,42 @@ def test_imports_point_one_way():
         ("tracking/online.py", "importlib.import_module('retracker.data.storage')", True),
         ("benchmarks/runner.py", "from retracker import eval", True),
         ("benchmarks/runner.py", "from retracker import checkpoint", False),
-        ("commands/track.py", "from retracker.demo import server", False),
+        ("study/table/study_table.py", "from retracker.demo import server", True),
+        ("commands/demo.py", "from retracker.demo import server", False),
     ],
 )
 def test_an_upward_import_is_found_however_it_is_written(file, line, is_upward):
     assert bool(upward_imports(file, line)) == is_upward
+
+
+def imports_between(folder, other):
+    """What the files of one folder import from another, as pairs of a file's name and a module's."""
+    pairs = []
+    for path in sorted((PACKAGE / folder).rglob("*.py")):
+        source = path.read_text(encoding="utf-8")
+        names = (*imported(source), *imported_by_string(source))
+        pairs += [(path.name, name) for name in names if f"{name}.".startswith(f"retracker.{other}.")]
+    return pairs
+
+
+def test_the_app_imports_no_command():
+    assert imports_between("demo", "commands") == []
+
+
+def test_the_commands_import_the_app_only_to_start_it():
+    assert imports_between("commands", "demo") == [("demo.py", "retracker.demo.server")]
+
+
+def test_the_table_of_a_study_loads_no_front_end():
+    script = "import sys, retracker; retracker.summarise; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    assert [name for name in loaded if name.startswith(("retracker.demo", "retracker.commands"))] == []
+
+
+def test_no_file_imports_a_module_by_its_old_path():
+    names = {name for path in FILES for name in imported(path.read_text(encoding="utf-8"))}
+    old = {f"retracker.{path}" for path in MOVED}
+    assert [name for name in names if name in old or name.rpartition(".")[0] in old] == []
 
 
 def modules_behind(name: str, modules: Collection[str]) -> tuple[str, ...]:

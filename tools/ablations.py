@@ -21,11 +21,11 @@ from retracker.benchmarks.protocol import Scores, Tracked
 from retracker.benchmarks.tracking import ANSWER
 from retracker.benchmarks.tracks_folder import TracksFolderBenchmark
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code
 from retracker.configuration import compose_config, quoted
 from retracker.eval import evaluate, prepare
 from retracker.media.files import write_text
 from retracker.options import add_device
+from retracker.shell import exit_code
 
 BASELINE = "all stages on"
 # The overrides of retracker.eval for each row. A stage that needs a disabled one is off, too.

@@ -14,8 +14,8 @@ import griffe
 from site_hooks import ROOT, FieldComments
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code
 from retracker.media.files import write_text
+from retracker.shell import exit_code
 from retracker.stages.config import TrackingConfig
 
 PAGE = ROOT / "docs" / "settings.md"

@@ -39,12 +39,12 @@ from torch import Tensor, nn
 from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
-from retracker.commands.shell import find_device
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device
 from retracker.media.video import iterate_video, write_video
 from retracker.options import add_device
+from retracker.shell import find_device
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track

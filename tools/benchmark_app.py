@@ -19,9 +19,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from retracker import read_detector
-from retracker.commands.output_names import record_of, stored_name
-from retracker.demo.results import Results
 from retracker.media.files import write_text
+from retracker.study.videos.output_names import record_of, stored_name
+from retracker.study.videos.states import Results
 
 RETRACKER = [sys.executable, "-u", "-m", "retracker"]
 NUM_LABELS = 30

@@ -15,8 +15,8 @@ from rich.console import Console
 from rich.table import Table
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code, find_device
 from retracker.models.descriptor import PRESETS, Preset, boost, build_booster
+from retracker.shell import exit_code, find_device
 from retracker.types import LocalFeatures
 
 SIZE = (480, 640)

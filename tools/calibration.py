@@ -22,11 +22,11 @@ from rich.table import Table
 
 from retracker.benchmarks.tracking import queries_txy
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code, load_model, say
 from retracker.data.datasets.synthetic import SyntheticVal
 from retracker.data.synthetic.content import DIFFICULTIES
 from retracker.metrics.tracks import Reliability, after_query, brier, is_correct, reliability
 from retracker.options import add_device
+from retracker.shell import exit_code, load_model, say
 from retracker.tracking.video import track
 from retracker.visualize.curves import CHOSEN, GREY, OTHERS, clean_axes, write_figure
 

@@ -24,9 +24,9 @@ from kill_process import descendants, kill, send, still_running, wait_until
 from retracker.checkpoint.files import verify_hash
 from retracker.checkpoint.pretrained import read_torch
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import say
 from retracker.configuration import RunFailed, run_command
 from retracker.launch.processes import ALIVE, TRAIN, records, start_ticks
+from retracker.shell import say
 
 TIMEOUT = 400  # s within which a run must make progress
 SETTING = (

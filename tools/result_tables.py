@@ -13,8 +13,8 @@ from pathlib import Path
 import yaml
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code
 from retracker.media.files import write_text
+from retracker.shell import exit_code
 
 ROOT = Path(__file__).parents[1]
 RESULTS = "docs/results.yaml"

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import exit_code, say
+from retracker.shell import exit_code, say
 from retracker.training.summary import write_summary
 
 

@@ -35,11 +35,11 @@ from scipy.optimize import nnls
 from step_cost import measure
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import say
 from retracker.configuration import compose_config, run_command
 from retracker.host import MEGABYTE
 from retracker.launch.place import uses_gpu
 from retracker.options import add_training_device, training_overrides
+from retracker.shell import say
 
 # Time and memory are sums of these terms, each with a fitted cost. F: frames of all clips on one GPU, A:
 # megapixels of a frame, N: points. FA is the backbone, FAA attention over the map, FN the refiner, FNA global

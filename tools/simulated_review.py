@@ -22,20 +22,20 @@ from torch import nn
 
 import retracker
 from retracker import learning
-from retracker.commands.shell import load_model
-from retracker.demo.answers import approve, approve_touch, hide
-from retracker.demo.corrections import spread_next
-from retracker.demo.files import result_of
-from retracker.demo.labelling import exchange
-from retracker.demo.learner import labels_of
-from retracker.demo.questions import Question, open_questions
-from retracker.demo.review import open_tracks
-from retracker.demo.session import Session, open_clip
 from retracker.detection.detector import Detector
 from retracker.options import add_device
 from retracker.progress import write_line
 from retracker.results import TrackResult
 from retracker.results.review import DoubtfulStretch, doubtful_mask
+from retracker.shell import load_model
+from retracker.study.project.files import result_of
+from retracker.study.project.labelling import exchange
+from retracker.study.project.learner import labels_of
+from retracker.study.project.session import Session, open_clip
+from retracker.study.review.answers import approve, approve_touch, hide
+from retracker.study.review.corrections import spread_next
+from retracker.study.review.questions import Question, open_questions
+from retracker.study.review.tracks import open_tracks
 
 FAR = 10  # tolerances: in matching animals, a larger error counts no more
 COLUMNS = ("after", "inputs", "right", "wrong", "questions", "added doubt")

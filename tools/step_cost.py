@@ -22,11 +22,11 @@ from torch.autograd.graph import saved_tensors_hooks
 from torch.utils.flop_counter import FlopCounterMode
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import check_positive
 from retracker.configuration import compose_config, run_command
 from retracker.host import MEGABYTE
 from retracker.launch.place import choose_precision, uses_gpu
 from retracker.options import add_training_device, training_overrides
+from retracker.shell import check_positive
 from retracker.train import build_data, build_module, set_up_process
 from retracker.training.run_record import changes
 from retracker.training.throughput import peak_memory_mb

@@ -20,9 +20,9 @@ from types import SimpleNamespace
 from hydra.utils import instantiate
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import say
 from retracker.configuration import compose_config, run_command
 from retracker.data.datamodule import DataModule
+from retracker.shell import say
 
 SLOWEST = 30  # functions that a profile lists
 

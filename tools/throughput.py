@@ -18,10 +18,10 @@ from torch.utils.data import DataLoader, Dataset
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.data import open_data_set
-from retracker.commands.shell import say
 from retracker.configuration import run_command
 from retracker.data.inspection import DatasetPart, excerpt, parts_of
 from retracker.data.recordings import NoUsablePoints
+from retracker.shell import say
 from retracker.types import VideoSample
 
 TOP = 5  # entries of the profile

@@ -17,13 +17,13 @@ from pathlib import Path
 
 from omegaconf import DictConfig, OmegaConf
 
-from retracker.commands.shell import check_folder, say
 from retracker.configuration import compose_config, quoted, run_command
 from retracker.host import STOPPED, signals
 from retracker.media.files import write_text
 from retracker.media.tracked_images import checksum_of
 from retracker.options import OneLineParser
 from retracker.overrides import stated_keys
+from retracker.shell import check_folder, say
 from retracker.training.summary import TRACKER, read_record
 from retracker.training.weight_files import convert
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import numpy as np
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import check_positive, say
 from retracker.configuration import run_command
 from retracker.options import add_training_device, training_overrides
+from retracker.shell import check_positive, say
 from retracker.train import run as train
 from retracker.training.summary import read_history
 from retracker.visualize.curves import Chart, write_curves

@@ -36,7 +36,6 @@ from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import Tracker, size_of
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import check_positive, load_model
 from retracker.configuration import config_dir, run_command
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import from_indices, transform
@@ -47,6 +46,7 @@ from retracker.media.image import read_frame, read_image, write_image
 from retracker.media.video import read_frames
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.options import add_device
+from retracker.shell import check_positive, load_model
 from retracker.tracking.video import track
 from retracker.visualize.drawing import join_horizontally, to_array, to_image
 from retracker.visualize.tracks import TrackPainter

@@ -9,16 +9,16 @@ from pathlib import Path
 
 import torch
 
+from retracker import shell
 from retracker.checkpoint import load_booster
 from retracker.checkpoint.pretrained import load_installed
-from retracker.commands import shell
 from retracker.commands.arguments import FILE
-from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.data.keypoint_pairs import Extractor, Orb, Sift
 from retracker.media.image import read_image
 from retracker.media.keypoint_files import read_features, write_features
 from retracker.models.backbones.xfeat import XFeatKeypoints
 from retracker.models.descriptor import FeatureBooster, boost
+from retracker.study.videos.output_names import note_inputs, unused_stem
 from retracker.types import LocalFeatures
 
 NO_BOOSTER = (

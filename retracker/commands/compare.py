@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from retracker.benchmarks.compare import SHOWN_NAMES, check_comparable, column_of, compare, read_run
-from retracker.commands.shell import say
 from retracker.media.files import write_text
+from retracker.shell import say
 
 
 def run(arguments: Namespace) -> None:

@@ -20,7 +20,6 @@ from rich.table import Table
 
 from retracker.commands import prepare
 from retracker.commands.arguments import did_you_mean, parse_data
-from retracker.commands.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir, config_files
 from retracker.data.cache_use import cache_uses
 from retracker.data.download.catalogue import Entry, read_catalogue
@@ -32,6 +31,7 @@ from retracker.host import FAILURE
 from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
 from retracker.media.video import write_video
+from retracker.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.types import VideoSample
 from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
 

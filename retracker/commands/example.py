@@ -5,13 +5,13 @@ from argparse import Namespace
 
 import numpy as np
 
-from retracker.commands import shell
-from retracker.commands.shell import say
+from retracker import shell
 from retracker.data.arena.open_field import EDGES, PARTS, SIZE, OpenField
 from retracker.media.extracted_frames import VIDEOS, write_labelled_frames, write_portable_configuration
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import Label, StoredVideo
 from retracker.media.video import write_video
+from retracker.shell import say
 
 SEEDS = (29, 57, 11, 33)  # one for each video: these mice stay within the walls, and pass under the shelter
 NUM_LABELLED_VIDEOS = 3  # the last one shows what a detector makes of a new video

@@ -8,13 +8,13 @@ import numpy as np
 from rich.console import Console
 from rich.table import Table
 
-from retracker.commands.shell import check_folder, load_model, require_extra, say
 from retracker.data.datasets.synthetic import render_one
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.seeds import training_seed
 from retracker.export.check import LIMIT, SEED, Clip, ClipCheck, check_graph, video_clip
 from retracker.export.graph import check_size, export
 from retracker.host import FAILURE
+from retracker.shell import check_folder, load_model, require_extra, say
 from retracker.stages.tracker import ReTracker
 
 TABLE_WIDTH = 110  # characters

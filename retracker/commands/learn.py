@@ -4,14 +4,13 @@ import shlex
 from argparse import Namespace
 from pathlib import Path
 
-from retracker import learning
-from retracker.commands import shell
-from retracker.commands.shell import say
-from retracker.commands.tables import parse_names
+from retracker import learning, shell
 from retracker.configuration import MISTAKES, one_line
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.overview import Overview
 from retracker.host import STOPPED
+from retracker.shell import say
+from retracker.study.batch.tables import parse_names
 
 
 def run(args: Namespace) -> int:

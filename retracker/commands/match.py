@@ -13,11 +13,8 @@ import numpy as np
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.commands import shell
+from retracker import shell
 from retracker.commands.arguments import MATCH_FORMATS, SOLVERS
-from retracker.commands.output_names import folded, note_inputs, unused_stem
-from retracker.commands.shell import say
-from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
 from retracker.matching.matcher import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher
 from retracker.matching.pair import FLAT_LEVELS
@@ -26,6 +23,9 @@ from retracker.matching.ransac import THRESHOLD_PX, Geometry, NoGeometryError, c
 from retracker.media.files import write_npz
 from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
+from retracker.shell import say
+from retracker.study.batch.tables import POSITION, parse_points, read_queries
+from retracker.study.videos.output_names import folded, note_inputs, unused_stem
 from retracker.tracking.checks import check_probability
 from retracker.visualize.drawing import to_array, to_image
 

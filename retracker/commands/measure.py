@@ -6,20 +6,21 @@ from collections.abc import Sequence
 from math import inf
 from pathlib import Path
 
-from retracker.commands import shell, tables
-from retracker.commands.measuring import axes_of, explain_x_axis, given_options, measured, scale_of
-from retracker.commands.output_names import note_inputs, unused_stem
-from retracker.commands.shell import say
-from retracker.demo.saved_study import study_at, update_result
-from retracker.demo.study_table import summarise
+from retracker import shell
 from retracker.media.fitting import TIME, Fit, fit_curve, plotted_indices
-from retracker.media.setups import Setup
 from retracker.media.units import (
     Stretch,
     check_quantity,
 )
 from retracker.results import read_tracks
 from retracker.results.measuring import Measurement
+from retracker.shell import say
+from retracker.study.batch import tables
+from retracker.study.batch.measuring import axes_of, explain_x_axis, given_options, measured, scale_of
+from retracker.study.project.saved_study import study_at, update_result
+from retracker.study.table.setups import Setup
+from retracker.study.table.study_table import summarise
+from retracker.study.videos.output_names import note_inputs, unused_stem
 
 OF_A_FILE = ("angle", "distance", "fixed", "wrong", "plot", "plot_points", "fit", "fit_frames")
 OF_A_FOLDER = ("part", "bin", "positions")

@@ -5,9 +5,9 @@ Each function raises ValueError for an option with which nothing could be learnt
 
 from argparse import Namespace
 
-from retracker.commands.shell import pick, refuse
 from retracker.configuration import quoted
 from retracker.media.sources import videos_in
+from retracker.shell import pick, refuse
 from retracker.tracking.checks import check_probability
 
 UNDONE_STEPS = 25  # of configs/part/refiner.yaml

@@ -3,8 +3,8 @@
 import sys
 from argparse import Namespace
 
-from retracker.commands.shell import pick, say
 from retracker.data.prepare import megadepth, movi, yfcc1500
+from retracker.shell import pick, say
 
 
 def run(arguments: Namespace) -> None:

@@ -4,9 +4,7 @@ import shlex
 from argparse import Namespace
 from pathlib import Path
 
-from retracker.commands import shell
-from retracker.commands.inputs import is_live, videos_named
-from retracker.commands.shell import say
+from retracker import shell
 from retracker.detection.detector import read_detector
 from retracker.detection.proposals import propose_among
 from retracker.detection.proposed_frames import write_frames
@@ -14,6 +12,8 @@ from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE
+from retracker.shell import say
+from retracker.study.videos.inputs import is_live, videos_named
 
 
 def run(args: Namespace) -> None:

@@ -14,7 +14,6 @@ from rich.table import Table
 
 from retracker import checkpoint
 from retracker.commands.arguments.self_train import COMPARED_CLIPS
-from retracker.commands.shell import check_folder, complain, find_device, progress_bar, say
 from retracker.configuration import compose_config, run_command
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.labelling.control import WITHIN, Tally, control_clips, tally_clips
@@ -25,6 +24,7 @@ from retracker.labelling.teachers import teacher_names, teachers_of
 from retracker.labelling.workspace import Workspace, count_finished_videos, count_labels, films_in
 from retracker.media.files import write_text
 from retracker.options import training_overrides
+from retracker.shell import check_folder, complain, find_device, progress_bar, say
 
 OUTCOMES = ("kept", "static", "blank", "too few points")  # of a clip
 TABLE_WIDTH = 110  # characters

@@ -6,26 +6,22 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import pairwise
 
-from retracker.commands import (
-    detecting,
-    measuring,
-    shell,
-    studies,
-)
-from retracker.commands.batch import PROGRAM, Batch, title_of
-from retracker.commands.batch_options import TrackOptions
-from retracker.commands.corrected_videos import corrected_videos
-from retracker.commands.inputs import Video, is_live, videos_named
-from retracker.commands.one_video import Outcome, chosen_window
-from retracker.commands.output_names import folded, output_names
-from retracker.commands.shell import say
+from retracker import shell
 from retracker.configuration import quoted
 from retracker.host import MISTAKE, STOPPED
 from retracker.media.camera import source_name
 from retracker.media.sources import Window
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
+from retracker.shell import say
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
+from retracker.study.batch import detecting, measuring, studies
+from retracker.study.batch.corrected_videos import corrected_videos
+from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
+from retracker.study.batch.one_video import Outcome, chosen_window
+from retracker.study.batch.options import TrackOptions
+from retracker.study.videos.inputs import Video, is_live, videos_named
+from retracker.study.videos.output_names import folded, output_names
 from retracker.tracking.checks import check_probability, check_tracker
 
 

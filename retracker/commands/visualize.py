@@ -6,9 +6,8 @@ from pathlib import Path
 
 import torch
 
-from retracker.commands import shell
+from retracker import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
-from retracker.commands.output_names import possible_names
 from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced
@@ -16,6 +15,7 @@ from retracker.options import USE_A_POINT
 from retracker.results import read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of
+from retracker.study.videos.output_names import possible_names
 from retracker.types import VideoTracks
 from retracker.visualize.panels import MatchLines, SideBySide, reference_frame
 from retracker.visualize.spacetime import TURNS

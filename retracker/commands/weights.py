@@ -16,10 +16,10 @@ from retracker import finishing
 from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_settings
 from retracker.commands.part_options import PARTS, check_at_least
-from retracker.commands.shell import check_folder, find_device, pick, refuse, say
 from retracker.configuration import compose_config, quoted
 from retracker.host import STOPPED
 from retracker.metrics.tracks import reliability
+from retracker.shell import check_folder, find_device, pick, refuse, say
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_probability
 from retracker.train import set_up_logs

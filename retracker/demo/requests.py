@@ -11,9 +11,9 @@ from typing import Any
 from starlette.convertors import IntegerConvertor, register_url_convertor
 from starlette.requests import Request
 
-from retracker.demo.curves import FitChoice
-from retracker.demo.files import display_name
-from retracker.demo.points import UserError
+from retracker.study.project.files import display_name
+from retracker.study.project.points import UserError
+from retracker.study.table.curves import FitChoice
 
 MAX_JSON_MB = 1
 TOO_LARGE = HTTPStatus.REQUEST_ENTITY_TOO_LARGE

@@ -11,13 +11,13 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 
-from retracker.demo.files import (
+from retracker.demo.requests import Json
+from retracker.study.project.files import (
     colours_of,
     file_stem,
 )
-from retracker.demo.points import UserError, packed_track, track_json
-from retracker.demo.requests import Json
-from retracker.demo.session import Session
+from retracker.study.project.points import UserError, packed_track, track_json
+from retracker.study.project.session import Session
 
 
 def apply(request: Request, session: Session, edit: Callable[[], None], **more: str) -> Response:

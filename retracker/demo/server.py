@@ -26,31 +26,8 @@ from starlette.staticfiles import StaticFiles
 from torch import nn
 
 from retracker import host
-from retracker.demo.archives import write_archive
-from retracker.demo.autosave import Autosave, claimed
-from retracker.demo.clips import SessionClip, jpeg_of, open_clip
-from retracker.demo.curves import curves_json, fit_json
-from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.demo.edits import EDITS, Edit, set_labels
-from retracker.demo.files import (
-    FORMATS,
-    MAX_STEM,
-    file_stem,
-    measure_points,
-    with_suffix,
-    write_download,
-    write_plot,
-)
-from retracker.demo.folders import (
-    new_home,
-    open_folder,
-    source_of,
-)
-from retracker.demo.importing import scheme_of
 from retracker.demo.middleware import OriginCheck, SaveFirst
-from retracker.demo.opened_points import remark_on_names, remark_on_video
-from retracker.demo.points import UserError, naming
-from retracker.demo.project import Project, write_project
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
 from retracker.demo.responses import (
     apply,
@@ -60,22 +37,8 @@ from retracker.demo.responses import (
     send_and_delete,
     send_archive,
 )
-from retracker.demo.results import Results
-from retracker.demo.review import (
-    detected_result,
-    is_result,
-    open_labels,
-    open_tracks,
-    read_upload,
-    review_json,
-)
-from retracker.demo.saved_study import results_folder
-from retracker.demo.scheme import Scheme
-from retracker.demo.session import Session
-from retracker.demo.study import Study
 from retracker.demo.summary import SummaryRoutes
 from retracker.demo.worker import Worker
-from retracker.demo.workspace import Workspace
 from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS, videos_in
@@ -86,6 +49,43 @@ from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS, pro
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
+from retracker.study.batch.background import Study
+from retracker.study.project.archives import write_archive
+from retracker.study.project.autosave import Autosave, claimed
+from retracker.study.project.deeplabcut_project import write_deeplabcut_project
+from retracker.study.project.files import (
+    FORMATS,
+    MAX_STEM,
+    file_stem,
+    measure_points,
+    with_suffix,
+    write_download,
+    write_plot,
+)
+from retracker.study.project.folders import (
+    new_home,
+    open_folder,
+    source_of,
+)
+from retracker.study.project.opened_points import remark_on_names, remark_on_video
+from retracker.study.project.points import UserError, naming
+from retracker.study.project.project_file import Project, write_project
+from retracker.study.project.saved_study import results_folder
+from retracker.study.project.scheme import Scheme
+from retracker.study.project.session import Session
+from retracker.study.project.workspace import Workspace
+from retracker.study.review.tracks import (
+    detected_result,
+    is_result,
+    open_labels,
+    open_tracks,
+    read_upload,
+    review_json,
+)
+from retracker.study.table.curves import curves_json, fit_json
+from retracker.study.videos.clips import SessionClip, jpeg_of, open_clip
+from retracker.study.videos.importing import scheme_of
+from retracker.study.videos.states import Results
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"

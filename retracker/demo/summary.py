@@ -15,22 +15,22 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
 
-from retracker.demo.cameras import same_camera, share_setup, shared_settings
-from retracker.demo.corrections import waiting_points
-from retracker.demo.points import UserError, naming
 from retracker.demo.requests import Json, json_body, query_numbers
-from retracker.demo.results import State
-from retracker.demo.saved_study import StudyVideo
-from retracker.demo.session import Session
-from retracker.demo.study_table import StudyTable, Summary
-from retracker.demo.workspace import Workspace
 from retracker.media.files import fingerprint
 from retracker.media.labels.records import listed
-from retracker.media.setups import Setup
 from retracker.media.track_files import frame_numbers
 from retracker.media.video import read_frames
-from retracker.results.paths import runs_of
-from retracker.results.summary import AnimalPath, Recording, Row
+from retracker.study.project.points import UserError, naming
+from retracker.study.project.saved_study import StudyVideo
+from retracker.study.project.session import Session
+from retracker.study.project.workspace import Workspace
+from retracker.study.review.corrections import waiting_points
+from retracker.study.table.cameras import same_camera, share_setup, shared_settings
+from retracker.study.table.paths import runs_of
+from retracker.study.table.setups import Setup
+from retracker.study.table.study_table import StudyTable, Summary
+from retracker.study.table.summary import AnimalPath, Recording, Row
+from retracker.study.videos.states import State
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path

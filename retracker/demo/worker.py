@@ -14,18 +14,17 @@ from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Shaped
 from torch import Tensor, nn
 
-from retracker.demo.corrections import spread_next, waiting_points
-from retracker.demo.detector import Detection
-from retracker.demo.job import Job
-from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
-from retracker.demo.session import Session
 from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
 from retracker.stages.dino.step import between_looks
+from retracker.study.project.detector import Detection
+from retracker.study.project.job import Job
+from retracker.study.project.points import TRACK, TRACK_FIELDS, Segment, UserError, entries_of, naming
+from retracker.study.project.session import Session
+from retracker.study.review.corrections import spread_next, waiting_points
 from retracker.tracking.driver import Activity, Driver, Step
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
@@ -333,12 +332,3 @@ def is_reached(segment: Segment, t: int, *, backward: bool) -> bool:
 def is_anchored(segment: Segment, t: int) -> bool:
     later = bisect(segment.anchors, t, key=attrgetter("t"))
     return segment.anchors[later - 1].t == t
-
-
-def entries_of(tracks: Tracks) -> Shaped[np.ndarray, "*B"]:
-    """Tracks as known entries of ``TRACK``."""
-    entries = np.zeros(tracks.visible.shape, TRACK)
-    entries["known"] = True
-    for name in TRACK_FIELDS:
-        entries[name] = getattr(tracks, name).numpy()
-    return entries

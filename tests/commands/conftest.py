@@ -96,7 +96,7 @@ def loaded(ingredients):
 @pytest.fixture
 def run(folder, loaded, monkeypatch):  # noqa: ARG001 -- commands run in it
     """Run a command line, its words parted by blanks; returns the exit code, however the command leaves."""
-    monkeypatch.setattr("retracker.commands.shell.load", lambda ckpt: loaded.get(ckpt) or load(ckpt))
+    monkeypatch.setattr("retracker.shell.load", lambda ckpt: loaded.get(ckpt) or load(ckpt))
 
     def command(line, *more):
         words = [*line.split(), *map(str, more)]

@@ -10,11 +10,11 @@ from omegaconf import OmegaConf
 
 from retracker.__main__ import COMMANDS, main
 from retracker.commands import arguments, boost
-from retracker.commands.batch_options import TrackOptions
 from retracker.configuration import HelpAsked, compose_config, config_dir
 from retracker.matching import matcher, ransac
 from retracker.media import track_formats
 from retracker.results import rendering
+from retracker.study.batch.options import TrackOptions
 from retracker.visualize import colouring, tracks
 
 

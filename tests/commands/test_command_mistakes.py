@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from retracker.commands import shell
+from retracker import shell
 from retracker.configuration import run_command
 from retracker.host import FAILURE, Outage
 
@@ -187,7 +187,7 @@ def test_running_out_of_memory_is_one_line_without_a_password(run, capsys, monke
     assert run("track clip.mp4 frames --grid 2") == 2
     lines = capsys.readouterr().err.splitlines()
     assert len(lines) == 2 and "frames: out of memory (" in lines[1]  # the first did not keep it from that
-    monkeypatch.setattr("retracker.commands.batch.track_video", too_much)
+    monkeypatch.setattr("retracker.study.batch.many_videos.track_video", too_much)
     assert run("track rtsp://me:secret@127.0.0.1:9/x") == 1
     line = only_line(capsys)
     assert "rtsp://127.0.0.1:9/x: out of memory" in line and "secret" not in line

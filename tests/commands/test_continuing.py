@@ -14,9 +14,9 @@ import torch
 from open_files import held_open
 
 from retracker import OnlineTracker, host, read_tracks
-from retracker.commands import writing
 from retracker.media.files import lock_file
 from retracker.media.video import read_video, write_video
+from retracker.study.batch import writing
 from retracker.tracking import journal
 
 KEYFRAMES = "--points 1,20,30;6,22,31;3,40,12 --names a,a,b --backward --check"

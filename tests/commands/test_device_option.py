@@ -10,14 +10,14 @@ from skimage import data
 from small_fitting import fitting_on, part_of
 from stand_in_gpu import GPU, StandInGpu
 
-from retracker import devices, host, load
+from retracker import devices, host, load, shell
 from retracker.__main__ import main
-from retracker.commands import jobs, one_video, shell
 from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.options import training_overrides
 from retracker.stages import pipeline
+from retracker.study.batch import jobs, one_video
 from retracker.training.parts.fitting import Fitting
 
 

@@ -7,10 +7,10 @@ import av
 import pytest
 import torch
 
-from retracker.commands import forecast as forecasting
-from retracker.commands.forecast import Forecast, Workload, draw_trial, workload_of
 from retracker.media.sources import open_frames
 from retracker.progress import Measurement, Stage
+from retracker.study.batch import forecast as forecasting
+from retracker.study.batch.forecast import Forecast, Workload, draw_trial, workload_of
 
 TRACKING, CHECKING, DRAWING = Stage
 LINE = "track a.mp4 b.mp4 c.mp4 --points 0,20,55 --end 4"
@@ -117,6 +117,6 @@ def test_the_trial_does_not_count_the_wait_for_its_first_frame(monkeypatch):
             yield torch.zeros(3, 32, 32, dtype=torch.uint8)
             clock[0] += 1
 
-    monkeypatch.setattr("retracker.commands.forecast.monotonic", lambda: clock[0])
+    monkeypatch.setattr("retracker.study.batch.forecast.monotonic", lambda: clock[0])
     monkeypatch.setattr("retracker.results.saving.frames_to_draw", frames)
     assert draw_trial(open_frames(torch.zeros(4, 3, 32, 32, dtype=torch.uint8)), 4, 1, None).seconds == 4

@@ -6,8 +6,8 @@ import numpy as np
 import torch
 
 from retracker import TrackResult, read_tracks
-from retracker.commands.checking import summary
 from retracker.media.sources import Window
+from retracker.study.batch.checking import summary
 from retracker.tracking import passes
 from retracker.tracking.way_back import WayBack
 
@@ -87,7 +87,7 @@ def test_a_grid_that_cannot_fit_is_refused_in_one_line(run, capsys):
 
 def test_points_that_could_be_tracked_but_not_drawn_are_refused_beforehand(run, capsys, monkeypatch):
     monkeypatch.setattr(passes, "MANY_POINTS", 3)
-    monkeypatch.setattr("retracker.commands.points.DRAWING_BYTES", 10**15)
+    monkeypatch.setattr("retracker.study.batch.points.DRAWING_BYTES", 10**15)
     assert run("track clip.mp4 --grid 2") == 2
     assert "--save npz" in capsys.readouterr().err
 

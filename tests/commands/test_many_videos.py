@@ -12,9 +12,9 @@ import pytest
 import torch
 
 from retracker import TrackResult, host, read_tracks
-from retracker.commands import batch, jobs
-from retracker.commands.inputs import Video
 from retracker.media.sources import WHOLE
+from retracker.study.batch import jobs, many_videos
+from retracker.study.videos.inputs import Video
 
 LINE = "track videos --points 0,20,55 --end 2 --save npz"
 forks = pytest.mark.skipif(sys.platform != "linux", reason="other systems import torch anew in each job")
@@ -75,12 +75,12 @@ def test_jobs_give_the_tracks_of_one_process(run, capfd):
 @forks
 @pytest.mark.usefixtures("videos")
 def test_a_job_that_is_killed_costs_only_its_video(run, capfd, monkeypatch):
-    track_video = batch.track_video
+    track_video = many_videos.track_video
 
     def dying(args, model, video, name, *more):
         return track_video(args, model, video, name, *more) if name == "c" else os.kill(os.getpid(), 9)
 
-    monkeypatch.setattr(batch, "track_video", dying)
+    monkeypatch.setattr(many_videos, "track_video", dying)
     assert run(f"{LINE} --jobs 2") == 2 and results() == ["c"]
     assert "b.mp4: its process was killed by signal 9" in capfd.readouterr().err
 
@@ -92,9 +92,9 @@ def test_a_signal_to_the_command_reaches_its_jobs(videos, run, monkeypatch):
         while not stop():
             pass
         (videos / f"{name}.saved").touch()
-        return batch.Outcome("stopped")
+        return many_videos.Outcome("stopped")
 
-    monkeypatch.setattr(batch, "track_video", until_stopped)
+    monkeypatch.setattr(many_videos, "track_video", until_stopped)
     assert run(f"{LINE} --jobs 2") == host.STOPPED
     assert sorted(path.stem for path in videos.glob("*.saved")) == ["a", "b"]
 

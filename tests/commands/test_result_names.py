@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 import tifffile
 
-from retracker.commands.output_names import output_names
 from retracker.results import read_tracks
+from retracker.study.videos.output_names import output_names
 
 QUICK = "--grid 1 --end 2"
 

@@ -14,9 +14,8 @@ import pytest
 import torch
 from small_net import small_dino_net
 
-from retracker import track
+from retracker import shell, track
 from retracker.checkpoint import save_safetensors
-from retracker.commands import shell
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, write_tracks_csv
 from retracker.media.video import iterate_timed, probe, read_video, write_video
@@ -230,7 +229,7 @@ def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, 
     assert probe(path.with_suffix(".mp4")).num_frames == len(found.tracks)
     asked = iter([False])  # a busy machine may get no second frame
     stop = nullcontext(lambda: next(asked, True))
-    monkeypatch.setattr("retracker.commands.shell.interruptible", lambda: stop)
+    monkeypatch.setattr("retracker.shell.interruptible", lambda: stop)
     assert run("track --grid 2 --save npz,mp4", url) == 130
     assert "what was done is kept" in capsys.readouterr().out
     assert probe(path.with_suffix(".mp4")).num_frames == 1

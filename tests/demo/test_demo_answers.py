@@ -9,19 +9,19 @@ import pytest
 import torch
 
 import retracker
-from retracker.demo import corrections
-from retracker.demo.answers import approve, approve_touch, hide
-from retracker.demo.corrections import spread_next
-from retracker.demo.curves import curves_json
-from retracker.demo.files import result_of
-from retracker.demo.questions import open_questions
-from retracker.demo.review import open_tracks
-from retracker.demo.session import Session, open_clip
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
 from retracker.detection.spreading import REACH
 from retracker.media.video import read_video, write_video
 from retracker.results import TrackResult
 from retracker.results.review import doubtful_mask
+from retracker.study.project.files import result_of
+from retracker.study.project.session import Session, open_clip
+from retracker.study.review import corrections
+from retracker.study.review.answers import approve, approve_touch, hide
+from retracker.study.review.corrections import spread_next
+from retracker.study.review.questions import open_questions
+from retracker.study.review.tracks import open_tracks
+from retracker.study.table.curves import curves_json
 
 T = 40
 PLACES = [[30.0, 30.0], [30.0, 60.0], [90.0, 30.0], [90.0, 60.0]]

@@ -7,15 +7,16 @@ import pytest
 import torch
 
 from retracker.commands.demo import files_to_open
-from retracker.demo import session, worker
-from retracker.demo.files import result_of
-from retracker.demo.points import TRACK, Anchor, Point
-from retracker.demo.review import open_tracks
-from retracker.demo.session import open_clip
+from retracker.demo import worker
 from retracker.media.agreement import DOUBTFUL
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 from retracker.results import TrackResult, read_tracks
+from retracker.study.project import session
+from retracker.study.project.files import result_of
+from retracker.study.project.points import TRACK, Anchor, Point
+from retracker.study.project.session import open_clip
+from retracker.study.review.tracks import open_tracks
 
 T = 6  # frames of the clip
 

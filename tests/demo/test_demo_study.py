@@ -21,10 +21,10 @@ import pytest
 
 import retracker
 from retracker.__main__ import main
-from retracker.demo.clips import open_clip
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
+from retracker.study.videos.clips import open_clip
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
 from beetles import PARTS, QUICK, render, walk, write_video
@@ -178,7 +178,7 @@ def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, fo
 
     (folder / "tracks/bö_day 1_tracks.npz").unlink()
     monkeypatch.setattr("retracker.tracking.journal.Journal.save_if_due", saves := Mock())
-    monkeypatch.setattr("retracker.commands.shell.interruptible", interruptible)
+    monkeypatch.setattr("retracker.shell.interruptible", interruptible)
     with pytest.raises(AssertionError, match="130"):
         command(folder, detector)
     with start(folder) as app:
@@ -391,14 +391,14 @@ def test_a_video_has_the_detectors_order_of_points_whichever_was_clicked_first(s
 def test_the_list_opens_only_the_first_video(start, folder, detector, monkeypatch):
     with start(folder, detector_file=detector) as app:
         app.label(1, 5, [50, 60])
-    monkeypatch.setattr("retracker.demo.session.open_clip", opened := Mock(wraps=open_clip))
+    monkeypatch.setattr("retracker.study.project.session.open_clip", opened := Mock(wraps=open_clip))
     with start(folder) as app:
         assert ([one["num_labelled"] for one in app.videos()], opened.call_count) == ([0, 1], 1)
 
 
 def test_a_video_that_has_left_the_memory_comes_back_as_it_was(start, folder, detector, monkeypatch):
-    monkeypatch.setattr("retracker.demo.sessions.MAX_LOADED", 1)
-    monkeypatch.setattr("retracker.demo.sessions.MAX_PASSING", 1)
+    monkeypatch.setattr("retracker.study.project.sessions.MAX_LOADED", 1)
+    monkeypatch.setattr("retracker.study.project.sessions.MAX_PASSING", 1)
     with start(folder, detector_file=detector) as app:
         app.ask(0, "POST", "/points/1/hidden", t=3)
         app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]])

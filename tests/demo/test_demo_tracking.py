@@ -7,13 +7,13 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.demo.files import FORMATS, write_download
-from retracker.demo.job import Job
-from retracker.demo.points import UserError
-from retracker.demo.session import FrameCache, Session, open_clip
 from retracker.demo.worker import Worker
 from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.results import read_tracks
+from retracker.study.project.files import FORMATS, write_download
+from retracker.study.project.job import Job
+from retracker.study.project.points import UserError
+from retracker.study.project.session import FrameCache, Session, open_clip
 from retracker.tracking.video import correct, track
 
 CLICKS = [[40.5, 30.25], [100.0, 60.0]]

@@ -7,13 +7,13 @@ import pytest
 import torch
 
 import retracker
-from retracker.commands.detecting import print_leaps
 from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates
 from retracker.detection.detector import away
 from retracker.detection.earlier import facing
 from retracker.detection.keyframes import exchanges, identified
 from retracker.detection.settings import KeyframeSettings
+from retracker.study.batch.detecting import print_leaps
 from retracker.visualize.tracks import TrackPainter
 
 # Two animals, 100 px long, side by side: they touch in rows 3 to 5.

@@ -11,9 +11,9 @@ from beetles import barely_learnt, render, walk, write_video
 
 import retracker
 from retracker.__main__ import main
-from retracker.commands.corrected_videos import corrected_videos
-from retracker.commands.inputs import Video
 from retracker.media.labels.formats import sleap
+from retracker.study.batch.corrected_videos import corrected_videos
+from retracker.study.videos.inputs import Video
 
 PICTURES = [render(animals) for animals in walk(6)]
 TRACK = "track videos --out out"

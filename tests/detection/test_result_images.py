@@ -35,7 +35,7 @@ def file(tmp_path_factory):
 def run(file, model, tmp_path, monkeypatch, capsys):
     """Run a command with the detector in an empty folder, and return what it said."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("retracker.commands.shell.load", lambda _: model)
+    monkeypatch.setattr("retracker.shell.load", lambda _: model)
 
     def command(line, expected_code=0):
         save = [] if "--save" in line else ["--save", "npz"]

@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.demo.project import write_project
-from retracker.demo.session import Session, open_clip
 from retracker.media.image import write_image
 from retracker.media.video import read_frames, write_video
+from retracker.study.project.project_file import write_project
+from retracker.study.project.session import Session, open_clip
 
 HEIGHT, WIDTH, NUM_FRAMES = 48, 64, 6
 

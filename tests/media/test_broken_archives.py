@@ -6,12 +6,12 @@ from functools import partial
 import numpy as np
 import pytest
 
-from retracker.commands.tables import read_queries
 from retracker.data import safe_pickle
 from retracker.data.datasets.megadepth import IndexFiles, read_overlap_matrix
 from retracker.data.storage import npz_names, read_npz_array
 from retracker.media.keypoint_files import read_features
 from retracker.results import read_tracks
+from retracker.study.batch.tables import read_queries
 
 ARRAYS = {
     "tracks": np.zeros((3, 2, 2)),

@@ -19,8 +19,6 @@ from PIL import Image
 
 import retracker
 from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels
-from retracker.demo.project import write_project
-from retracker.demo.session import Session, open_clip
 from retracker.detection.examples import held_out_frames
 from retracker.detection.labels import reading as learning_labels
 from retracker.detection.labels.reading import read_labelled_frames
@@ -30,6 +28,8 @@ from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats.deeplabcut import write
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.reading import read_queries
+from retracker.study.project.project_file import write_project
+from retracker.study.project.session import Session, open_clip
 
 TABLE = "labeled-data/a/CollectedData_me.csv"
 

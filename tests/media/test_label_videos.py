@@ -11,13 +11,13 @@ import tifffile
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, page_project, sleap_project
 from label_samples import DEEPLABCUT, TRACKMATE
 
-from retracker.demo.project import write_project
-from retracker.demo.session import Session, open_clip
 from retracker.media.labels import reading
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import read_video, write_video
+from retracker.study.project.project_file import write_project
+from retracker.study.project.session import Session, open_clip
 
 MISSING = [np.nan, np.nan]
 SLEAP = "video_path,frame_idx,node,x,y\n"

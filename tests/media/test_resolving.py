@@ -9,16 +9,16 @@ from label_projects import HEIGHT, WIDTH, deeplabcut, film, pixels, sleap_projec
 from PIL import Image
 
 from retracker import read_labels
-from retracker.commands.corrected_videos import corrected_videos
-from retracker.commands.inputs import Video
-from retracker.demo.importing import contents_of
-from retracker.demo.review import read_upload
-from retracker.demo.session import open_clip
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.doubts import Kind, sentences
 from retracker.media.labels.pairings import PAIRINGS, pairing_of
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.labels.resolving import Evidence, Fit, Wanted, resolve, resolve_all
+from retracker.study.batch.corrected_videos import corrected_videos
+from retracker.study.project.session import open_clip
+from retracker.study.review.tracks import read_upload
+from retracker.study.videos.importing import contents_of
+from retracker.study.videos.inputs import Video
 
 
 @pytest.fixture(autouse=True)

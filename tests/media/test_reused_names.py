@@ -7,11 +7,11 @@ import pytest
 import torch
 from label_projects import deeplabcut, film, sleap_project
 
-from retracker.commands.corrected_videos import corrected_videos
-from retracker.commands.inputs import videos_named
 from retracker.detection.labels.media import REPLACED
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.track_files import write_tracks_npz
+from retracker.study.batch.corrected_videos import corrected_videos
+from retracker.study.videos.inputs import videos_named
 from retracker.types import VideoTracks
 
 

@@ -12,11 +12,11 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from label_samples import TABLES, TRACKMATE, tracker_project
 
-from retracker.commands.tables import read_queries
 from retracker.media.labels import reading
 from retracker.media.track_files import distinct
 from retracker.media.track_formats import write_tracks
 from retracker.results import TrackResult, read_tracks
+from retracker.study.batch.tables import read_queries
 
 LETTERS = st.sampled_from(list("ab1 ,;\t|\"'=+-#@.\\ä鼻🐭\u0308"))
 names = st.text(LETTERS, max_size=6).map(str.strip)

@@ -18,10 +18,10 @@ from skimage import data
 from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.commands import part_options
-from retracker.commands.shell import INTERRUPTED
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.videos import UnlabelledVideos
 from retracker.media.video import write_video
+from retracker.shell import INTERRUPTED
 from retracker.tracking.encoding import zoomed_size
 from retracker.train import build_module
 from retracker.training.parts.distillation import data as distil_data

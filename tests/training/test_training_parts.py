@@ -12,11 +12,11 @@ import torch
 from pytorch_lightning.profilers import SimpleProfiler
 from torch import nn
 
-from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.data.datamodule import collate_clips, pad_points
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.models.backbones.backbone import WeightTarget
+from retracker.shell import memory_advice, out_of_memory
 from retracker.training.callbacks import Activity, Checkpoints, ProgressBar, Watchdog
 from retracker.training.image_logging import MatchPictures
 from retracker.training.module import MAX_SAVED_STATES, ClipMeans, NonFiniteGuard, WeightAverage

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
-from retracker.commands.batch_options import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.options import LastCounts, OneLineParser, add_device, frame_rate, positive
+from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple(

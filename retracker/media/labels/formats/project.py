@@ -1,4 +1,4 @@
-"""The labels in a project of the browser app. ``retracker/demo/project.py`` has the rest of that file."""
+"""The labels in a project of the browser app. ``study/project/project_file.py`` has the rest of it."""
 
 import atexit
 import json

@@ -1,0 +1,111 @@
+"""``retracker track``: what a run is to write for one video, and what tells it from other runs."""
+
+import hashlib
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from torch import nn
+
+from retracker import shell
+from retracker.detection.detector import Detector
+from retracker.media.camera import source_name
+from retracker.media.sources import FrameSource
+from retracker.media.track_formats import TRACK_FORMATS
+from retracker.study.batch import detecting, measuring, writing
+from retracker.study.batch.earlier_corrections import with_earlier_corrections
+from retracker.study.batch.options import TrackOptions
+from retracker.study.batch.points import Names
+from retracker.study.videos.inputs import is_live
+from retracker.study.videos.output_names import stored_name
+from retracker.study.videos.result_files import INDEX, Request, names_hash
+from retracker.study.videos.result_folder import video_fingerprint
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.snapshot import digest, digest_of_tensors
+
+# Options that change no track, or whose files count by their contents. Every other one makes another run.
+NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measuring.OPTIONS}
+NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"dino_every"}  # it is among the model's settings
+
+
+class RunFacts(NamedTuple):
+    """All that the tracks of a run depend on."""
+
+    video: list[str]
+    queries: detecting.DetectorFacts | str
+    names: object
+    weights: object
+    options: dict[str, object]
+
+    def for_video(self, video: list[str], keyframes: Sequence[Sequence[float]]) -> "RunFacts":
+        """Those of the same detector with another video and its keyframes."""
+        assert isinstance(self.queries, detecting.DetectorFacts)
+        return self._replace(video=video, queries=self.queries._replace(keyframes=keyframes))
+
+    def digest(self) -> str:
+        return hashlib.sha256(json.dumps(self, sort_keys=True, default=str).encode()).hexdigest()[:24]
+
+
+def request_of(args: TrackOptions, video: str, source: FrameSource) -> Request:
+    """Describe the files that a run is to write."""
+    kinds = shell.parse_formats(args.save, TRACK_FORMATS)
+    formats = {kind: writing.format_options(kind, args, source) for kind in kinds}
+    return Request(
+        out=args.out,
+        video=source_name(video) if is_live(video) else video,
+        run="",
+        formats=formats | {INDEX: ""} if source.is_stills else formats,
+        inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
+        stills=source.images if source.is_stills else (),
+    )
+
+
+def identified(
+    request: Request,
+    name: str,
+    args: TrackOptions,
+    model: nn.Module,
+    source: FrameSource,
+    queries: Keyframes | Detector,
+    names: Names,
+) -> Request:
+    """Give a request its run, or the one that an earlier command has corrected if that is to be kept."""
+    request = replace(request, run=run_hash(args, model, source, queries, names))
+    if isinstance(queries, Detector) and len(queries.keyframes):
+        uncorrected = replace(queries, keyframes=queries.keyframes[:0])
+        request = replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
+        if args.keyframes is not None:  # else they are a study's labels, which its review applies
+            return request
+    return with_earlier_corrections(request, name)
+
+
+def run_hash(
+    args: TrackOptions, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
+) -> str:
+    """What tells this run from others: its video, queries, weights and options."""
+    video = video_facts(args.out, source.where, source.files)
+    if source.is_stills:
+        video.append(names_hash(source.images))
+    return run_facts(args, model, video, queries, names).digest()
+
+
+def video_facts(out: Path, video: str, files: Sequence[Path]) -> list[str]:
+    return [stored_name(out, video), video_fingerprint(out, files)]
+
+
+def run_facts(
+    args: TrackOptions, model: nn.Module, video: list[str], queries: Keyframes | Detector, names: Names
+) -> RunFacts:
+    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
+    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
+    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_stored()
+    points_asked = (
+        detecting.facts_of(args, queries)
+        if isinstance(queries, Detector)
+        else digest_of_tensors(vars(queries))
+    )
+    return RunFacts(video, points_asked, names.points, weights, options)

@@ -1,0 +1,91 @@
+"""Labelling one video by a scheme: answers for its points, and which animal is which."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from http import HTTPStatus
+from unicodedata import normalize
+
+import numpy as np
+
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.study.project.detector import Exchange
+from retracker.study.project.points import TRACK, Anchor, Kind, Point, UserError
+from retracker.study.project.scheme import Role, Scheme
+from retracker.study.project.session import Session, Work
+
+HIDDEN = "hidden"
+
+Answer = Anchor | str | None  # where a point is, HIDDEN, or None to take a label back
+
+
+def points_of(work: Work, scheme: Scheme) -> dict[Role, Point]:
+    """Those of a scheme's points that a video has, by their names or else by their animals and parts."""
+    by_name = {normalize("NFC", point.name): point for point in work.points.values()}
+    by_role = {(point.individual, normalize("NFC", point.part)): point for point in by_name.values()}
+    found = {role: by_name.get(name) or by_role.get(role) for role, name in scheme.points.items()}
+    return {role: point for role, point in found.items() if point is not None}
+
+
+def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer]) -> None:
+    """Answer for some points, by their names, in one edit. The first label adds all points of the scheme."""
+    session.clip.check_frame(t)
+    roles = {name: role for role, name in scheme.points.items()}
+    if unknown := answers.keys() - roles.keys():
+        raise UserError(f"{min(unknown)} is not among the points that are labelled", HTTPStatus.NOT_FOUND)
+    points = points_of(session.work, scheme)
+    missing = [name for name, role in roles.items() if role not in points]
+    session.check_room(missing)
+    for name in missing:
+        track = np.zeros(session.clip.num_frames, TRACK)
+        individual, part = roles[name]
+        points[individual, part] = Point(
+            *session.new_key_and_hue(), (), track, name, kind=Kind.DETECTED, individual=individual, part=part
+        )
+
+    for name, answer in answers.items():
+        point = points[roles[name]]
+        if isinstance(answer, Anchor):
+            points[roles[name]] = point.corrected(answer)
+        else:
+            points[roles[name]] = point.hidden_in(t) if answer == HIDDEN else point.without_label(t)
+    session.edit(points=session.points | {point.key: point for point in points.values()})
+
+
+def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:
+    """Give points the names and animals of a changed scheme, also in the history."""
+    successors, names = before.successors(after), after.points
+
+    def renamed(work: Work) -> Work:
+        points = points_of(work, after)
+        for role, point in points_of(work, before).items():
+            if role in successors:
+                points.setdefault(successors[role], point)
+        changed = {
+            point.key: replace(point, name=names[role], individual=role[0], part=role[1])
+            for role, point in points.items()
+            if (point.name, point.individual, point.part) != (names[role], *role)
+        }
+        return replace(work, points=work.points | changed)
+
+    session.rewrite(renamed)
+
+
+def exchange(session: Session, keys: Sequence[int], t: int) -> None:
+    """From frame ``t`` on, exchange the animals of two points, with their tracks and labels."""
+    session.clip.check_frame(t)
+    animals = {session.point(key).individual for key in keys} - {None, "", NO_ANIMAL}
+    if len(animals) != 2:
+        raise UserError("expected points of two animals", HTTPStatus.CONFLICT)
+    first, second = (
+        {point.part: point for point in session.points.values() if point.individual == animal}
+        for animal in animals
+    )
+    pairs = [(point, second[part]) for part, point in first.items() if part in second]
+    if any(point.kind is not Kind.DETECTED for pair in pairs for point in pair):
+        raise UserError("only animals that a detector has found can be exchanged", HTTPStatus.CONFLICT)
+    pairs += [(other, one) for one, other in pairs]
+    frames = range(t, session.clip.num_frames)
+    session.edit(
+        points=session.points | {one.key: one.spliced(other, frames) for one, other in pairs},
+        exchanges=(*session.work.exchanges, Exchange(t, {one.key: other.key for one, other in pairs})),
+    )

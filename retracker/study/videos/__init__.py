@@ -1,0 +1,1 @@
+"""A study's videos, and the files of their results."""

@@ -1,0 +1,64 @@
+"""What the list of videos knows of each one without loading it."""
+
+from collections import Counter
+from typing import NamedTuple
+from unicodedata import normalize
+
+from retracker.study.project.labelling import points_of
+from retracker.study.project.points import Kind, point_names
+from retracker.study.project.scheme import Scheme
+from retracker.study.project.session import Session
+from retracker.study.project.store import share_detected, without_tracks
+
+KeyframeRows = tuple[tuple[float, ...], ...]  # (point, t, x, y)
+
+
+class Summary(NamedTuple):
+    """What people have done to a video."""
+
+    answers: Counter[int]  # for how many points each frame has a label
+    keyframes: KeyframeRows = ()  # the labels through which the detector is to track it
+    has_points: bool = False
+    has_tracks: bool = False
+    detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
+    result: str = ""  # the identity of the result that these came from
+    unfamiliar: str = ""  # how the video differs, if the detector was applied to it without the batch
+    has_marks: bool = False  # exchanges, or wrong or hidden frames
+    is_clicked: bool = False  # some points were tracked without a detector
+
+
+def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]) -> Summary:
+    """Summarise a session, whose lock is held."""
+    if not session.is_used:
+        return Summary(Counter())
+    work = without_tracks(session).work
+    points = points_of(work, scheme) if scheme.points else work.points
+    answers = Counter(int(label.frame) for point in points.values() for label in point.answers)
+    columns = {normalize("NFC", name): n for n, name in enumerate(point_names(detector_names))}
+    keyframes = tuple(
+        (float(columns[name]), float(t), x, y)
+        for point in work.points.values()
+        if (name := normalize("NFC", point.name)) in columns
+        for t, x, y in point.labels
+    )
+    if session.is_loaded or session.stored is None:
+        kinds = {point.kind for point in work.points.values() if point.has_track}
+        detected, result = share_detected(work), session.result
+    else:
+        kinds = {Kind(entry["kind"]) for entry in session.stored["points"] if entry.get("tracks")}
+        detected, result = session.stored.get("detected", 0.0), session.stored.get("result", "")
+    if scheme.look_alike and len(scheme.animals) > 1 and detected < 1:  # labels are in any order at first
+        first = min((t for _, t, _, _ in keyframes), default=0)
+        keyframes = tuple(row for row in keyframes if row[1] == first)
+    return Summary(
+        answers,
+        keyframes,
+        has_points=bool(work.points),
+        has_tracks=bool(kinds),
+        detected=detected,
+        result=result,
+        unfamiliar=work.detection.unfamiliar if work.detection else "",
+        has_marks=bool(work.exchanges)
+        or any(point.wrong or point.occluded for point in work.points.values()),
+        is_clicked=Kind.TRACKED in kinds,
+    )

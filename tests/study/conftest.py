@@ -1,0 +1,3 @@
+"""Tests of a study that need neither a command nor the app."""
+
+from street_clip import clip as clip  # a fixture
