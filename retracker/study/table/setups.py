@@ -1,12 +1,13 @@
 """A camera's setup: all that measuring needs to know of a video besides its tracks."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, Scale, checked_smoothing
-from retracker.study.table.zones import Zone, checked_zones, zones_from_json
+from retracker.study.table.measuring import Measuring
+from retracker.study.table.zones import Zone, checked_zones
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,20 +46,18 @@ def overridden(setup: Setup, stated: Setup) -> Setup:
 
 def stored_setup(about: Mapping[str, Any], pixel_aspect: float) -> Setup:
     """Read the setup from what a project of the browser app says of a video."""
-    measuring = about.get("measuring", {})
+    # A result may number its points otherwise than the app does, so their names come first.
+    names = {point["id"]: point["name"] or point["id"] for point in about.get("points", ())}
+    measuring = Measuring().updated(about.get("measuring", {}), names)
     scale = None
     if about.get("ruler"):
         scale = Scale.between(**about["ruler"], pixel_aspect=pixel_aspect)
     elif pixel_aspect != 1:
         scale = Scale(unit_per_px=1.0, unit="px", pixel_aspect=pixel_aspect)
 
-    axes = None
-    if stored := measuring.get("axes"):
-        # A result may number its points otherwise than the app does, so their names come first.
-        names = {point["id"]: point["name"] or point["id"] for point in about["points"]}
-        origin = names[stored["origin"]] if isinstance(stored["origin"], int) else tuple(stored["origin"])
-        axes = Axes(**stored | {"origin": origin})
-    zones = zones_from_json(measuring.get("zones", ()))
+    axes = measuring.axes
+    if axes is not None and isinstance(axes.origin, int):
+        axes = replace(axes, origin=names[axes.origin])
     return Setup(
-        scale=scale, axes=axes, fps=measuring.get("fps"), smoothing=measuring.get("smoothing"), zones=zones
+        scale=scale, axes=axes, fps=measuring.fps, smoothing=measuring.smoothing, zones=measuring.zones
     )
