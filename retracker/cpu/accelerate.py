@@ -252,10 +252,10 @@ def _with_kernels(module: nn.Module, sparse_level: bool) -> nn.Module:
         for name, part in module._modules.items()
     }
     if type(module) in LAYERS and not _is_customised(module):
-        deferred = (
-            (sparse.sparse_layers(module) or smoothed.deferred_smoothing(module)) if sparse_level else None
-        )
-        kernel = deferred or LAYERS[type(module)](module)
+        kernel: Forward | None = None
+        if sparse_level:
+            kernel = sparse.sparse_layers(module) or smoothed.deferred_smoothing(module)
+        kernel = kernel or LAYERS[type(module)](module)
         if kernel is not None:
             replica.forward = partial(_run, kernel, module)
     return replica

@@ -88,8 +88,8 @@ class OnlineTracker:
         """Forget all points and the size of the frames; ids start from 0 again."""
         vars(self).pop("net", None)  # it may hold a copy of weights that have changed
         self._config = self.model.tracking.override(self._overrides)
-        if self._overrides:
-            warn_once_of(*silenced_stages(self.model, self._config))
+        if self._overrides and (silenced := silenced_stages(self.model, self._config)):
+            warn_once(f"these stages need one that is switched off, and do nothing: {', '.join(silenced)}")
         self._dino_every = chosen_dino_every(self.model, self._config)
         self._carrier = TokenCarrier()
         self._groups: list[PointGroup] = []  # none without points
@@ -311,9 +311,3 @@ def chosen_dino_every(model: ReTracker, config: TrackingConfig) -> int:
 @cache
 def warn_once(message: str) -> None:
     log.warning(message)
-
-
-@cache
-def warn_once_of(*silenced: str) -> None:
-    if silenced:
-        log.warning("these stages need one that is switched off, and do nothing: %s", ", ".join(silenced))

@@ -11,7 +11,7 @@ from retracker import TrackingConfig, load
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
 from retracker.stages.config import SETTINGS, complete_settings
-from retracker.tracking.online import warn_once_of
+from retracker.tracking.online import warn_once
 
 DEFAULT = TrackingConfig()
 
@@ -90,7 +90,7 @@ def test_stored_settings_leave_the_shorthands_their_say():
 
 
 def test_switching_off_what_other_stages_need_is_said_once(caplog):
-    warn_once_of.cache_clear()
+    warn_once.cache_clear()
     for _ in range(2):
         retracker.OnlineTracker(load("tiny"), config={"motion.enabled": False, "verifier.enabled": False})
     assert caplog.messages == ["these stages need one that is switched off, and do nothing: spots"]

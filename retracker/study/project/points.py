@@ -1,4 +1,4 @@
-"""A point with its query, corrections and track; and the demo's error type."""
+"""A point with its query, corrections and track; and the error for an edit that is refused."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Sessions of the demo: one video each, with its frame cache, points and undo history."""
+"""Sessions: one video each, with its frame cache, points and undo history."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
