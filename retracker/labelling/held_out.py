@@ -5,6 +5,8 @@ from collections.abc import Callable, Sequence
 from typing import cast
 
 import torch
+from jaxtyping import Float
+from torch import Tensor
 
 from retracker.benchmarks.protocol import NamedMethod, Tracker
 from retracker.data.datasets.tracks_folder import TracksFolder
@@ -44,13 +46,17 @@ def measure(tracker: NamedMethod, sample: VideoSample, grid: int) -> dict[str, f
     method = cast(Tracker, tracker.method)
     height, width = sample.video.shape[-2:]
     scores = cycle(method, sample.video, grid_points(height, width, grid)).scores()
+    distances = distances_from_labels(method, sample)
+    near = {name: 100 * (distances < limit).float().mean().item() for name, limit in NEAR_LABEL.items()}
+    return scores | near
 
+
+def distances_from_labels(method: Tracker, sample: VideoSample) -> Float[Tensor, " K"]:
+    """How far a tracker is from each labelled position after a query, in pixels at 256 x 256."""
     tracked = method(sample.video, as_queries(sample.queries.frame, sample.queries.xy))
     after_query = torch.arange(len(sample.video))[:, None] > sample.queries.frame
     distance = (tracked.tracks - sample.tracks).norm(dim=-1) / scale_256(sample.video)
-    distance = distance[sample.located & after_query]
-    near = {name: 100 * (distance < limit).float().mean().item() for name, limit in NEAR_LABEL.items()}
-    return scores | near
+    return distance[sample.located & after_query]
 
 
 def mean_scores(clips: Sequence[dict[str, float]]) -> dict[str, float]:
