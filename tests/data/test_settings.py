@@ -43,6 +43,7 @@ MISTAKES = [  # what the message says; "." is an empty folder
     ("2 frames", lambda: warped_images.WarpedImages(".", 1, 1, 1, 8, 0, None, None, dense_flow=False)),
     ("2 frames", lambda: Sprites(None, 1, num_frames=1, num_points=1, size=64, pace=[1, 2], seed=0)),
     ("pace", lambda: Sprites(None, 1, num_frames=2, num_points=1, size=64, pace=[2, 1], seed=0)),
+    ("num_stills", lambda: Sprites(None, 1, 2, num_points=1, size=64, pace=[1, 2], seed=0, num_stills=0)),
     ("no image", lambda: Sprites(".", 1, num_frames=2, num_points=1, size=64, pace=[1, 2], seed=0)),
     ("size: expected", lambda: keypoint_pairs.WarpedViews(None, size=0, warping=None, looks=None)),
     ("expected crop", lambda: keypoint_pairs.PosedViews(Walls("a"), crop=0, tolerance=0.05, scene_balance=0)),

@@ -183,6 +183,19 @@ def test_a_visible_point_of_a_sprite_keeps_its_colour_and_an_occluded_one_does_n
     assert change((0, 0), ~visible[2]) > 5 * change((0, 0), visible[2])
 
 
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [({}, {0, 2, 4, 6, 8}), ({"num_stills": 2}, {0, 8}), ({"num_stills": 20}, set(range(9)))],
+)
+def test_sprites_are_cut_from_so_many_frames_of_a_video(settings, expected, tmp_path, monkeypatch):
+    monkeypatch.setattr("retracker.data.sprites.PHOTO_SHARE", 0)
+    brightness = torch.arange(9, dtype=torch.uint8) * 30
+    write_video(tmp_path / "fade.mp4", brightness.view(-1, 1, 1, 1).repeat(1, 3, 32, 32), fps=10)
+    clips = Sprites(str(tmp_path), 1, 2, num_points=1, size=64, pace=[1.0, 2.0], seed=0, **settings)
+    rng = np.random.default_rng(0)
+    assert {round(clips._picture(rng).mean() / 30) for _ in range(100)} == expected
+
+
 @pytest.mark.parametrize("shape", [(1, 1), (90, 7, 4), (900, 500, 3)])
 def test_a_clip_of_sprites_is_a_function_of_seed_index_and_pictures(shape, tmp_path):
     Image.fromarray(np.full(shape, 200, np.uint8)).save(tmp_path / "picture.png")
