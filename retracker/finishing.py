@@ -129,8 +129,9 @@ def build_parts(cfg: DictConfig) -> dict[str, Part]:
 
 
 def build_selection(cfg: DictConfig) -> Selection | None:
-    """None after ``~selection``, and for the saved configurations of 0.4.0."""
-    return instantiate(cfg.get("selection"), _convert_="all")
+    """None for the saved configurations of 0.4.0, and after ``~selection``, whatever an experiment sets."""
+    section = cfg.get("selection") or {}
+    return instantiate(section, _convert_="all") if "_target_" in section else None
 
 
 def with_stages(net: ReTracker, preset: Mapping, model: Mapping) -> ReTracker:

@@ -142,3 +142,7 @@ def test_a_damaged_video_among_the_textures_is_named_and_passed_over(textures):
     reported = []
     clips = selection_of(f"+textures={textures}").model_labels.clips(4, 6, "cpu", reported.append)
     assert len(clips) == 2 and "damaged.mp4" in reported[0]
+
+
+def test_the_selection_can_be_removed_from_a_recipe_that_sets_one_of_its_keys():
+    assert build_selection(compose_config("train", ["+experiment=small_cpu", "~selection"])) is None
