@@ -1,6 +1,7 @@
 # What people film to measure it: look-alikes, small and fast things, and bodies that turn, mostly before a still camera.
 _target_: retracker.data.arena.Arena
 root: null # a folder of images or videos to cut textures from; null: scikit-image's photographs alone
+num_stills: 5 # frames of each video that serve as textures
 kinds: [swarm, balls, animals, walkers] # clips take turns; there are also creatures
 held_out: false # true: the clips of benchmark=arena_val
 length: 1000000

@@ -1,6 +1,7 @@
 # Layered clips of articulated figures, cut from real pictures. Clip n is a function of (seed, n) and the pictures.
 _target_: retracker.data.sprites.Sprites
 root: null # a folder of images or videos; null: scikit-image's photographs alone
+num_stills: 5 # frames of each video that serve as textures
 length: 1000000
 num_frames: 10
 num_points: 64
