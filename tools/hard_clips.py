@@ -1,4 +1,4 @@
-"""Copy those model-labelled clips on which a student errs, since the others would teach it nothing.
+"""Copy those model-labelled clips on which a student errs, and from which it can therefore learn.
 
     python tools/hard_clips.py labels/train --student weights/small.safetensors@256 --out labels/hard
 

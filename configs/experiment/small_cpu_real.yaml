@@ -1,6 +1,6 @@
 # @package _global_
 # Trains the weights of small_cpu_long further, half of the time on model-labelled clips of real videos.
-# textures=<folder of videos>, and labels=<folder of clips> that tools/hard_clips.py has chosen among their labels.
+# textures=<folder of videos>, and labels=<folder that tools/hard_clips.py wrote>.
 defaults:
   - small_cpu_long
   - /dataset@data.train.labelled: sped_up_labels

@@ -6,6 +6,7 @@ import pytest
 from toys import film, pan, teacher
 
 from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.media.image import write_image
 
 NUM_FRAMES = 7
 
@@ -43,6 +44,17 @@ def test_only_the_clip_on_which_the_student_errs_is_copied(tmp_path):
     labelled_pan(tmp_path / "train" / "wild" / "000000", drift=(0, 0, 0, 2))
     assert select(tmp_path) == 0
     assert [clip.folder for clip in TracksFolder(str(tmp_path / "hard")).clips] == ["wild/000000"]
+
+
+def test_a_clip_that_is_a_folder_of_frames_is_copied_whole(tmp_path):
+    clip = tmp_path / "train" / "wild"
+    labelled_pan(clip, drift=(0, 0, 0, 2))
+    clip.with_suffix(".mp4").unlink()
+    clip.mkdir()
+    for index, frame in enumerate(pan(NUM_FRAMES, size=(256, 256), step=1)):
+        write_image(clip / f"{index}.png", frame)
+    select(tmp_path)
+    assert TracksFolder(str(tmp_path / "hard")).num_frames(0) == NUM_FRAMES
 
 
 def test_a_student_without_errors_is_told_which_limit_to_lower(tmp_path):
