@@ -5,13 +5,17 @@ the run at once, and the exit code is that of the processes that failed.
 """
 
 import os
+import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from types import FrameType
 from typing import Any
 
 from torch.distributed import run
 from torch.distributed.elastic.agent.server.local_elastic_agent import LocalElasticAgent
 from torch.distributed.elastic.multiprocessing import SignalException
+from torch.distributed.elastic.multiprocessing import api as processes
 from torch.distributed.elastic.multiprocessing.errors import ChildFailedError
 from torch.distributed.launcher import api
 
@@ -27,11 +31,12 @@ class Agent(LocalElasticAgent):
         torch applies it only when it gets a signal itself, older versions never: they kill processes 30 s
         after another one failed, or after a node joined or left.
         """
-        pids = super()._start_workers(worker_group)
         timeout = getattr(self, "_shutdown_timeout", int(os.environ.get("PET_SHUTDOWN_TIMEOUT", "30")))
-        context: Any = self._pcontext
-        close = context.close
-        context.close = lambda death_sig=None, *_, **__: close(death_sig, timeout)
+        with _signals_deferred():
+            pids = super()._start_workers(worker_group)
+            context: Any = self._pcontext
+            close = context.close
+            context.close = lambda death_sig=None, *_, **__: close(death_sig, timeout)
         return pids
 
     def _monitor_workers(self, worker_group):
@@ -39,6 +44,30 @@ class Agent(LocalElasticAgent):
         if any(failure.exitcode == MISTAKE for failure in result.failures.values()):
             self._remaining_restarts = 0
         return result
+
+
+@contextmanager
+def _signals_deferred() -> Iterator[None]:
+    """Hold back the signals that end torchrun, which would leave behind the processes that it is starting.
+
+    Its handler is replaced, as it installs that itself, and the processes would inherit a blocked signal.
+    """
+    received: list[int] = []
+    terminate = processes._terminate_process_handler
+
+    def defer(signum: int, _frame: FrameType | None) -> None:
+        received.append(signum)
+
+    processes._terminate_process_handler = defer  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        processes._terminate_process_handler = terminate
+        for signum in signal.valid_signals():
+            if signal.getsignal(signum) is defer:
+                signal.signal(signum, terminate)
+    if received:
+        terminate(received[0], None)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -2,12 +2,14 @@
 
 import multiprocessing
 import os
+import signal
 import sys
 
 import pytest
 import torch
 from launch_tools import ROOT, bash, fake_python, wait_for
 from small_training import CLIPS, QUICK
+from torch.distributed.elastic.multiprocessing import api as processes
 
 from retracker.launch.elastic import main
 
@@ -34,12 +36,31 @@ def test_the_code_that_tells_most_is_that_of_the_agent(tmp_path, codes, code, st
     assert len((tmp_path / "starts0").read_text().splitlines()) == starts
 
 
+def start_saving_agent(folder):
+    saves = f"trap 'echo saved > {folder}/saved; exit 75' TERM;"
+    saves += f" touch {folder}/ready; while kill -0 $PPID; do sleep 0.1; done"
+    return start_agent("--nproc-per-node=1", "bash", "-c", saves)
+
+
 def test_an_agent_that_is_told_to_stop_says_so_when_its_processes_have_saved(tmp_path):
-    saves = f"trap 'echo saved > {tmp_path}/saved; exit 75' TERM;"
-    saves += f" touch {tmp_path}/ready; while true; do sleep 0.1; done"
-    agent = start_agent("--nproc-per-node=1", "bash", "-c", saves)
+    agent = start_saving_agent(tmp_path)
     wait_for((tmp_path / "ready").exists)
     agent.terminate()
+    agent.join(60)
+    assert agent.exitcode == 75 and (tmp_path / "saved").exists()
+
+
+def test_an_agent_that_is_told_to_stop_while_it_starts_its_processes_stops_them(tmp_path, monkeypatch):
+    start = processes.get_subprocess_handler
+
+    def interrupted(**settings):
+        process = start(**settings)
+        wait_for((tmp_path / "ready").exists)
+        signal.raise_signal(signal.SIGTERM)
+        return process
+
+    monkeypatch.setattr(processes, "get_subprocess_handler", interrupted)
+    agent = start_saving_agent(tmp_path)
     agent.join(60)
     assert agent.exitcode == 75 and (tmp_path / "saved").exists()
 
