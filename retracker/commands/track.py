@@ -21,7 +21,7 @@ from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
 from retracker.study.videos.inputs import Video, is_live, videos_named
-from retracker.study.videos.output_names import folded, output_names
+from retracker.study.videos.output_names import folded
 from retracker.tracking.checks import check_probability, check_tracker
 
 
@@ -40,8 +40,8 @@ def run(arguments: Namespace) -> int:
         scans = {video: partial(print_scenes, video, window, args.fps) for video in videos[part]}
         return exit_code([shell.attempt(PROGRAM, scan, title_of(video)) for video, scan in scans.items()])
 
-    names = output_names([video.where for video in videos], args.out)  # of all parts, so that they agree
-    corrected = corrected_videos(args.keyframes, videos)  # also of all parts
+    corrected = corrected_videos(args.keyframes, videos)  # of all parts, so that they agree
+    names = studies.result_names(args, [video.where for video in videos])  # also of all parts
     batch = Batch(args, videos[part], names[part], frozenset(map(folded, names)), corrected)
     with shell.interruptible() as stop:
         outcomes = batch.track_all(stop)

@@ -21,7 +21,6 @@ from retracker.media.labels.records import listed
 from retracker.media.track_files import frame_numbers
 from retracker.media.video import read_frames
 from retracker.study.project.points import UserError, naming
-from retracker.study.project.saved_study import StudyVideo
 from retracker.study.project.session import Session
 from retracker.study.project.workspace import Workspace
 from retracker.study.review.corrections import waiting_points
@@ -29,8 +28,8 @@ from retracker.study.table.cameras import same_camera, share_setup, shared_setti
 from retracker.study.table.paths import runs_of
 from retracker.study.table.setups import Setup
 from retracker.study.table.study_table import StudyTable, Summary
+from retracker.study.table.study_videos import StudyVideo
 from retracker.study.table.summary import AnimalPath, Recording, Row
-from retracker.study.videos.states import State
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path
@@ -88,6 +87,8 @@ class SummaryRoutes:
                     sessions += [key] * len(measured.rows)
                     message["video"] = {"session": key} | measured.drawing
                 yield message
+            for name, cause in self._workspace.other_results().items():
+                table.leave_out(name, cause)
             summary = table.summary()
         except (ValueError, OSError) as error:  # the answer has begun, so it is too late for a status
             yield {"error": str(error)}
@@ -101,7 +102,7 @@ class SummaryRoutes:
                 for row in summary.rows
             ],
             "sessions": sessions,
-            "notes": summary.notes + remarks + self._on_outdated(sessions),
+            "notes": summary.notes + remarks,
             "csv": summary.text,
             "positions": f"api/workspace/summary/{key}/positions",
         }
@@ -124,14 +125,6 @@ class SummaryRoutes:
         names = listed(one.video.name for one in waiting)
         remark = f"Corrections are still spreading in {names}. Open the table again for the final numbers."
         return [remark] if waiting else []
-
-    def _on_outdated(self, keys: list[str]) -> list[str]:
-        """Name the measured videos that the list does not call tracked."""
-        measured = set(keys)
-        sessions = [one for key, one in self._workspace.sessions.by_key.items() if key in measured]
-        names = [one.video.name for one in sessions if self._workspace.state_of(one) is not State.DONE]
-        remark = f"The tracks of {listed(names)} are outdated. Press Continue in the list to renew them."
-        return [remark] if names else []
 
     def positions(self, request: Request) -> Response:
         summary = self._latest.get(request.path_params["key"])

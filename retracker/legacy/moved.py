@@ -106,7 +106,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "demo.results": "study.videos.states",
         "demo.review": "study.review.tracks",
         "demo.reviewed": "study.review.reviewed",
-        "demo.saved_study": "study.project.saved_study",
+        "demo.saved_study": ("study.project.saved_study", "study.table.study_videos"),
         "demo.scheme": "study.project.scheme",
         "demo.session": "study.project.session",
         "demo.sessions": "study.project.sessions",

@@ -52,6 +52,12 @@ def videos_in(folder: str | Path) -> list[Path]:
 
 def videos_below(folder: Path) -> Iterator[Path]:
     """Yield the videos in a folder and then those in its subfolders, without hidden folders and results."""
+    for parent in folders_below(folder):
+        yield from (video for video in videos_in(parent) if not is_result(video))
+
+
+def folders_below(folder: Path) -> Iterator[Path]:
+    """Yield a folder and then its subfolders at any depth, without the hidden ones."""
     visited = set()
     for parent, subfolders, _ in os.walk(folder, followlinks=True):
         if (place := os.path.realpath(parent)) in visited:  # a link has led back to it
@@ -60,7 +66,7 @@ def videos_below(folder: Path) -> Iterator[Path]:
         visited.add(place)
         shown = sorted((Path(name) for name in subfolders if not name.startswith(".")), key=natural_order)
         subfolders[:] = map(str, shown)
-        yield from (video for video in videos_in(parent) if not is_result(video))
+        yield Path(parent)
 
 
 def files_matching(pattern: str) -> list[Path]:

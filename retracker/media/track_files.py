@@ -15,7 +15,7 @@ import torch
 from jaxtyping import Bool, Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
-from retracker.media.files import existing_file, open_npz, replacing, seen_from, write_npz
+from retracker.media.files import existing_file, open_npz, replacing, sample_of, seen_from, write_npz
 from retracker.media.labels.individuals import parts_of
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.media.tracked_images import image_arrays, read_images
@@ -50,6 +50,7 @@ def result_arrays(
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
     arrays["video_bytes"] = num_bytes or (os.path.getsize(video) if os.path.isfile(video) else None)
+    arrays["video_sample"] = sample_of(Path(video)) if os.path.isfile(video) and not num_bytes else None
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     arrays = {"version": VERSION, "video": video, "source": source, "reason": reason} | arrays
     return {name: array for name, array in arrays.items() if array is not None}

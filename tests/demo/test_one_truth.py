@@ -18,7 +18,7 @@ from test_demo_study import PARTS, start  # noqa: F401 -- a fixture
 import retracker
 from retracker.__main__ import main
 from retracker.media.files import fingerprint
-from retracker.study.project.saved_study import study_videos
+from retracker.study.table.study_videos import study_videos
 from retracker.study.videos.result_folder import video_fingerprint
 
 # ruff: noqa: F811 -- the fixture is an argument, too
@@ -204,13 +204,13 @@ def test_another_site_starts_no_export(client):
 def test_a_large_video_is_known_again_in_a_copy_of_its_study(study, tmp_path, monkeypatch):
     monkeypatch.setattr("retracker.media.files.HASHED_BYTES", 0)
     monkeypatch.setattr("retracker.study.videos.result_folder.HASHED_BYTES", 0)
-    first = video_fingerprint(study / "tracks", [study / "edited.mp4"])
+    first = video_fingerprint(study / "tracks", "../edited.mp4", [study / "edited.mp4"])
     assert first == fingerprint([study / "edited.mp4"])  # which the records of 0.6.0 hold
     copy = copytree(study, tmp_path / "copy")
     os.utime(copy / "edited.mp4", (1e9, 1e9))
-    assert video_fingerprint(copy / "tracks", [copy / "edited.mp4"]) == first
+    assert video_fingerprint(copy / "tracks", "../edited.mp4", [copy / "edited.mp4"]) == first
     copyfile(copy / "opened.mp4", copy / "edited.mp4")
-    assert video_fingerprint(copy / "tracks", [copy / "edited.mp4"]) != first
+    assert video_fingerprint(copy / "tracks", "../edited.mp4", [copy / "edited.mp4"]) != first
 
 
 def test_a_review_of_0_6_0_outlives_the_cache(start, study):

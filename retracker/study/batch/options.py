@@ -76,3 +76,8 @@ class TrackOptions:
     smoothing: int | None = None
     angle: list[str] = field(default_factory=list)
     fixed: list[str] = field(default_factory=list)
+
+    @property
+    def inputs(self) -> list[Path]:
+        """The user's files that the run reads, besides its videos."""
+        return [path for path in (self.queries, self.keyframes, self.mask) if path is not None]

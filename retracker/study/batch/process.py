@@ -19,9 +19,10 @@ from retracker.study.batch.forecast import Forecast
 from retracker.study.batch.many_videos import Batch
 from retracker.study.batch.one_video import Outcome
 from retracker.study.batch.options import TrackOptions
+from retracker.study.videos.following import planned_names
 from retracker.study.videos.inputs import Video
 from retracker.study.videos.listing import KeyframeRows
-from retracker.study.videos.output_names import folded, output_names
+from retracker.study.videos.output_names import folded
 
 REPORT_EVERY_S = 0.3
 NICENESS = 5  # labelling and reviewing come first
@@ -133,7 +134,7 @@ def _run(
     if sys.platform != "win32":
         os.nice(NICENESS)
     videos = [Video(str(path)) for path in keyframes]
-    names = output_names(list(map(str, [*keyframes, *others])), args.out)
+    names = planned_names(list(map(str, [*keyframes, *others])), args.out)
     batch = AppBatch(args, videos, names[: len(videos)], frozenset(map(folded, names)), keyframes=keyframes)
     reported_at = monotonic()
 

@@ -19,8 +19,8 @@ from retracker.study.batch.earlier_corrections import with_earlier_corrections
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.points import Names
 from retracker.study.videos.inputs import is_live
-from retracker.study.videos.output_names import stored_name
-from retracker.study.videos.result_files import INDEX, Request, names_hash
+from retracker.study.videos.output_names import owner_of, place_of, stored_name
+from retracker.study.videos.result_files import INDEX, Request, files_named, names_hash
 from retracker.study.videos.result_folder import video_fingerprint
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.keyframes import Keyframes
@@ -59,7 +59,7 @@ def request_of(args: TrackOptions, video: str, source: FrameSource) -> Request:
         video=source_name(video) if is_live(video) else video,
         run="",
         formats=formats | {INDEX: ""} if source.is_stills else formats,
-        inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
+        inputs=args.inputs,
         stills=source.images if source.is_stills else (),
     )
 
@@ -74,27 +74,24 @@ def identified(
     names: Names,
 ) -> Request:
     """Give a request its run, or the one that an earlier command has corrected if that is to be kept."""
-    request = replace(request, run=run_hash(args, model, source, queries, names))
+    is_own = owner_of(args.out, name) == place_of(source.where)
+    tracked_as = (is_own and files_named(args.out, name).tracked_as) or stored_name(args.out, source.where)
+    video = video_facts(args.out, tracked_as, source.files)
+    if source.is_stills:
+        video.append(names_hash(source.images))
+    run = run_facts(args, model, video, queries, names).digest()
+    request = replace(request, run=run, tracked_as=tracked_as)
     if isinstance(queries, Detector) and len(queries.keyframes):
         uncorrected = replace(queries, keyframes=queries.keyframes[:0])
-        request = replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
+        request = replace(request, uncorrected_run=run_facts(args, model, video, uncorrected, names).digest())
         if args.keyframes is not None:  # else they are a study's labels, which its review applies
             return request
     return with_earlier_corrections(request, name)
 
 
-def run_hash(
-    args: TrackOptions, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
-) -> str:
-    """What tells this run from others: its video, queries, weights and options."""
-    video = video_facts(args.out, source.where, source.files)
-    if source.is_stills:
-        video.append(names_hash(source.images))
-    return run_facts(args, model, video, queries, names).digest()
-
-
-def video_facts(out: Path, video: str, files: Sequence[Path]) -> list[str]:
-    return [stored_name(out, video), video_fingerprint(out, files)]
+def video_facts(out: Path, tracked_as: str, files: Sequence[Path]) -> list[str]:
+    """A video counts under the path that it was first tracked at, so that renaming it makes no other run."""
+    return [tracked_as, video_fingerprint(out, tracked_as, files)]
 
 
 def run_facts(

@@ -1,5 +1,6 @@
 """``retracker track`` into the folder of a study's results, whose labels and review then count."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from retracker.shell import say
 from retracker.study.batch import detecting
 from retracker.study.batch.options import TrackOptions
 from retracker.study.project.saved_study import SavedStudy, study_at
+from retracker.study.videos.following import planned_names
 from retracker.study.videos.result_files import Contents, ResultFiles
 from retracker.types import VideoTracks
 
@@ -29,6 +31,12 @@ def for_study(args: TrackOptions) -> TrackOptions:
     say(f"the results include the labels and the review in {study.project}")
     is_own = args.keyframes is not None and args.keyframes.resolve() == study.project.resolve()
     return replace(args, save=f"npz,{args.save}", keyframes=None if is_own else args.keyframes)
+
+
+def result_names(args: TrackOptions, videos: Sequence[str]) -> list[str]:
+    """Plan the names of some videos' results. None replaces that of a video which the study has elsewhere."""
+    study = study_of(args)
+    return planned_names(videos, args.out, study.videos() if study else (), args.inputs)
 
 
 def with_labels(detector: Detector, args: TrackOptions, source: FrameSource) -> Detector:

@@ -1,5 +1,6 @@
 """Opening a folder of videos, or another program's project, with the work that was saved on it."""
 
+import logging
 import os
 from contextlib import suppress
 from datetime import datetime
@@ -17,8 +18,12 @@ from retracker.study.project.session import Session
 from retracker.study.project.sessions import MAX_SESSIONS
 from retracker.study.project.store import rename_points
 from retracker.study.project.workspace import Workspace
+from retracker.study.review.reviewed import restore_record
 from retracker.study.videos.clips import ListedVideo
+from retracker.study.videos.following import follow_videos
 from retracker.study.videos.importing import contents_of, import_labels
+
+log = logging.getLogger(__name__)
 
 
 def source_of(project: Path) -> Path | None:
@@ -54,6 +59,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     saved = project_file(source)
     sessions = {video: _list(workspace, video, name_in(source, video)) for video in videos}
 
+    _find_results(workspace)
     workspace.scheme = contents.scheme
     workspace.learner.set_images(contents.images)
     is_whole = True
@@ -65,6 +71,9 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         advice = f"if it is the latest one, end the app and rename it to {saved.name}"
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
+    for session in workspace.sessions:
+        if result := workspace.results.of(session.video.path):
+            restore_record(session.stored, result)
     remarks += import_labels(source, contents, sessions, workspace.scheme)
     workspace.refresh(sessions.values())
     remarks += _load_first(workspace)
@@ -83,6 +92,13 @@ def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
         video.parents[len(relative.parts) - 1].resolve() / relative
     )  # a link keeps its name, for its result
     return workspace.sessions[workspace.add_video(ListedVideo(path, name, video.stat().st_size))]
+
+
+def _find_results(workspace: Workspace) -> None:
+    videos = [one.video.path for one in workspace.sessions]
+    if remark := follow_videos(workspace.results.folder, videos):
+        log.warning("%s", remark)
+    workspace.results.find_videos(videos)
 
 
 def _load_first(workspace: Workspace) -> list[str]:

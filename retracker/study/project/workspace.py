@@ -23,7 +23,7 @@ from retracker.study.project.files import MAX_STEM, file_stem, with_suffix
 from retracker.study.project.learner import Learner
 from retracker.study.project.points import UserError, naming
 from retracker.study.project.project_file import DETECTOR, Project, write_project
-from retracker.study.project.saved_study import StudyVideo
+from retracker.study.project.saved_study import TRACKS
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.sessions import Sessions
@@ -33,6 +33,8 @@ from retracker.study.review.adopting import adopt
 from retracker.study.review.publishing import Publisher
 from retracker.study.review.reviewed import Doubts, ResultWriter, doubts_of
 from retracker.study.review.tracks import detected_result
+from retracker.study.table.other_results import OtherResults
+from retracker.study.table.study_videos import StudyVideo
 from retracker.study.videos.clips import ListedVideo, SessionClip, open_clip
 from retracker.study.videos.listing import Summary, summary_of
 from retracker.study.videos.output_names import numbered
@@ -200,9 +202,17 @@ class Workspace:
         videos = {}
         for key, one in sessions.items():
             failure = self.publisher.failure_of(one)
-            video = StudyVideo.of(one.video.name, one.video.path, one.stored, self.results, failure)
+            name, path = one.video.name, one.video.path
+            video = StudyVideo.of(name, path, one.stored, self.summary(one), self.results, failure)
             videos[key] = video._replace(failure=video.failure and (failure or self.failure_of(one)))
         return videos
+
+    def other_results(self) -> dict[str, str]:
+        """Name the results that belong to none of the videos, and say why."""
+        is_of_folder = self.results.folder == self.home / TRACKS  # else it lies beside a file of SLEAP
+        others = OtherResults(self.results, [one.video.path for one in self.sessions])
+        files = others.below(self.home if is_of_folder else self.results.folder)
+        return {name: others.why_not_in_study(file) for name, file in files.items()}
 
     def _writer(self) -> ResultWriter:
         return ResultWriter(self.results.folder, self.scheme, self.renamed, self.store)

@@ -76,7 +76,7 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
 
 def _is_only_copy(result: Result, about: About, *, is_own: bool) -> bool:
     """Whether a result's file holds what the project and the detector's own tracks cannot give again."""
-    if result.review is None or not result.contents.run:
+    if result.review is None or not (result.contents.run and result.is_recorded):
         return True
     if not is_own:  # the project does not know this video
         return bool(result.review.edits)

@@ -27,8 +27,8 @@ from retracker.study.project.session import Session, SessionClip
 from retracker.study.project.store import Store
 from retracker.study.review.adopting import adopt
 from retracker.study.review.questions import open_questions
-from retracker.study.videos.result_files import Contents, ResultFiles, only_writer
-from retracker.study.videos.result_folder import Result, files_named
+from retracker.study.videos.result_files import Contents, ResultFiles, files_named, only_writer
+from retracker.study.videos.result_folder import Result
 from retracker.study.videos.reviewed_files import Review, note_review, unreviewed_path
 from retracker.types import Reason
 
@@ -76,7 +76,21 @@ def were_removed(about: About | None, result: Result) -> bool:
     """Tell whether the user has removed all the points of this result."""
     if about is None or about["points"] or not about["frames"]:
         return False
-    return about.get("result") == result.identity or not result.contents.run
+    return about.get("result") == result.identity or (result.is_recorded and not result.contents.run)
+
+
+def restore_record(about: About | None, result: Result) -> None:
+    """Give a reviewed result its lost record, so that it counts as the run that the project names."""
+    if (
+        about is None
+        or result.is_recorded
+        or result.review is None
+        or result.review.edits != edits_hash(about)
+    ):
+        return
+    origin, run, _ = (about.get("result") or "  ").split(" ")  # of ``Result.identity``
+    contents = replace(result.contents, run=run, uncorrected_run="" if origin == run else origin)
+    files_named(result.path.parent, result.name, result.video.place).record("npz", contents)
 
 
 class ResultWriter(NamedTuple):
@@ -107,7 +121,7 @@ class ResultWriter(NamedTuple):
                 review = Review(edits_hash(session.stored), *session.doubts.get(session.revision, ()))
                 tracks = self._tracks(session, result)
             if tracks is not None:
-                _replace(files, _with_details(*tracks, result), review)
+                _replace(files, _with_details(*tracks, result), review, result)
             elif result is not None and result.review is not None:
                 _withdraw(result)
             return Result.among(files_named(self.out, name))
@@ -184,10 +198,14 @@ def _lies_on(tracks: TrackResult, positions: np.ndarray, is_chosen: np.ndarray) 
     return torch.from_numpy(is_found)
 
 
-def _replace(files: ResultFiles, tracks: TrackResult, review: Review) -> None:
+def _replace(files: ResultFiles, tracks: TrackResult, review: Review, result: Result | None) -> None:
     """Write the reviewed file, after keeping the one that it replaces unless that is an earlier review."""
     path = files.path("npz")
     arrays = result_arrays(path, tracks, files.request.video)
+    if (
+        result is not None and result.contents.run and result.video.sample
+    ):  # the video may be gone or replaced
+        arrays |= {"video_bytes": result.video.num_bytes, "video_sample": result.video.sample}
     if path.is_file() and files.review() is None:
         _keep(files)
     remove_partial_files(path)

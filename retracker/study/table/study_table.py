@@ -12,13 +12,12 @@ from retracker.defaults import usual_defaults
 from retracker.media.files import replacing
 from retracker.media.folders import is_video
 from retracker.media.labels.records import listed
-from retracker.media.series import natural_order
 from retracker.media.video import probe
 from retracker.progress import progress_bar, with_progress
 from retracker.results import read_tracks
 from retracker.study.project.points import Kind
-from retracker.study.project.saved_study import StudyVideo, study_videos
 from retracker.study.table.setups import Setup, overridden, stored_setup
+from retracker.study.table.study_videos import StudyVideo, study_videos
 from retracker.study.table.summary import (
     POSITION_COLUMNS,
     AnimalPath,
@@ -33,9 +32,11 @@ from retracker.study.table.summary import (
 from retracker.types import VideoTracks
 
 MIN_BIN_S = 1
+MAX_CAUSES = 3
+RENEW = "To renew them, press Continue in the browser app's list, or run retracker track again."
 BYTE_ORDER_MARK = "\ufeff"  # by which Excel recognises UTF-8
 
-Video = StudyVideo | VideoTracks | Path
+Video = StudyVideo | VideoTracks
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,7 +46,7 @@ class Summary:
     Attributes:
         rows: A dictionary for each video and animal, and for each bin of time. All have the same keys, and
             a number that is not known is NaN.
-        notes: Sentences on the videos that are left out, and on setups that differ.
+        notes: Sentences on the videos and results that are left out or outdated, and on setups that differ.
     """
 
     rows: list[Row]
@@ -137,20 +138,29 @@ class StudyTable:
         self._rows += [row | {"setup": number} for row in rows]
         self._videos.append((name, video))
 
+    def leave_out(self, name: str, cause: str) -> None:
+        self._names_by_failure[cause].append(name)
+
     @contextmanager
     def noting_failure(self, name: str) -> Iterator[None]:
         """Turn an error of one video into a note, so that it does not cost the table."""
         try:
             yield
         except (ValueError, OSError) as error:
-            self._names_by_failure[str(error)].append(name)
+            self.leave_out(name, str(error))
 
     def summary(self) -> Summary:
         """Finish the table. Raises ValueError if it has no row."""
         failures = [f"{_counted(names)}: {cause}" for cause, names in self._names_by_failure.items()]
         if not self._rows:
-            raise ValueError(f"cannot measure {failures[0]}" if failures else "there are no tracked videos")
+            causes = "; ".join(failures[:MAX_CAUSES])
+            raise ValueError(f"cannot measure {causes}" if failures else "there are no tracked videos")
         notes = [f"Left out {failure}." for failure in failures]
+        outdated = [
+            name for name, video in self._videos if isinstance(video, StudyVideo) and video.is_outdated
+        ]
+        if outdated:
+            notes.append(f"The tracks of {listed(outdated)} are outdated. {RENEW}")
         groups = self._names_by_setup
         if len(groups) > 1:
             setups = listed(
@@ -179,22 +189,15 @@ def _videos_in(folder: Path) -> list[tuple[str, Video]]:
     if not folder.is_dir():
         raise ValueError(f"{folder}: expected the folder of a study, or a folder of results")
     videos = study_videos(folder)
-    if any(video.result or video.about for video in videos):
-        return [(video.name, video) for video in videos]
-
-    # Results that were exported, copied or saved from Python come without the records that name their videos.
-    files = sorted(folder.glob("[!.]*.npz"), key=natural_order)
-    if not files:
+    if all(not (video.result or video.about or video.failure) for video in videos):
         advice = "name the folder that the app was started with, or the --out of retracker track --save npz"
         raise ValueError(f"{folder}: holds no results; {advice}")
-    return [(file.name, file) for file in files]
+    return [(video.name, video) for video in videos]
 
 
 def _read(name: str, video: Video, stated: Setup) -> Recording:
     if isinstance(video, VideoTracks):
         return recording_of(name, video, stated)
-    if isinstance(video, Path):
-        return recording_of(name, read_tracks(video), stated)
     if video.result is None or not video.is_finished:
         cause = "not tracked" if video.result is None else "tracked only in part"
         raise ValueError(video.failure or cause)
@@ -223,7 +226,8 @@ def _pixel_aspect(video: StudyVideo) -> float:
 
 
 def _counted(names: list[str]) -> str:
-    return names[0] if len(names) == 1 else f"{len(names)} videos ({listed(names)})"
+    kind = "results" if all(name.endswith((".npz", ".csv")) for name in names) else "videos"
+    return names[0] if len(names) == 1 else f"{len(names)} {kind} ({listed(names)})"
 
 
 def _write_csv(path: Path, pieces: Iterable[str]) -> None:

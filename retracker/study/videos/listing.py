@@ -27,10 +27,13 @@ class Summary(NamedTuple):
     is_clicked: bool = False  # some points were tracked without a detector
 
 
+UNUSED = Summary(Counter())
+
+
 def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]) -> Summary:
     """Summarise a session, whose lock is held."""
     if not session.is_used:
-        return Summary(Counter())
+        return UNUSED
     work = without_tracks(session).work
     points = points_of(work, scheme) if scheme.points else work.points
     answers = Counter(int(label.frame) for point in points.values() for label in point.answers)

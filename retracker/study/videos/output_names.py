@@ -4,7 +4,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, count
 from pathlib import Path
@@ -21,24 +21,34 @@ UNKNOWN = "?"  # the owner of a file that no run of ours has written
 HIDDEN = ".retracker"  # beside the results
 
 
-def output_names(videos: Sequence[str], out: Path) -> list[str]:
+def output_names(
+    videos: Sequence[str], out: Path, moved: Mapping[str, Path | None] | None = None
+) -> list[str]:
     """For each video, the name with which its files in ``out`` begin.
 
     That is the video's own, unless another video has it too, in this run or among the results in ``out``.
+    ``moved`` has the videos of the results whose records name another; None for those that will make way.
     """
+    new_owners = {
+        folded(name): place_of(str(video)) if video else None for name, video in (moved or {}).items()
+    }
+
+    def owner(name: str) -> str | None:
+        return new_owners[folded(name)] if folded(name) in new_owners else owner_of(out, name)
+
     places = [place_of(video) for video in videos]
     choices = [possible_names(video) for video in videos]
     num_claims = Counter(folded(name) for names in choices for name in names)
     chosen: list[str] = []
     taken: set[str] = set()
     for place, names in zip(places, choices, strict=True):
-        owners = {name: owner_of(out, name) for name in names}
-        rivals = {owner for owner in owners.values() if owner not in (None, UNKNOWN, place)}
+        owners = {name: owner(name) for name in names}
+        rivals = set(owners.values()) - {None, UNKNOWN, place}
         ambiguous = {name for rival in rivals if rival for name in possible_names(rival)}
         own = (name for name in names if owners[name] == place)
         unused = (name for name in names if owners[name] is None and name not in ambiguous)
         free = (name for name in unused if num_claims[folded(name)] == 1)
-        counted = (name for name in numbered(names[0]) if owner_of(out, name) in (None, place))
+        counted = (name for name in numbered(names[0]) if owner(name) in (None, place))
         chosen.append(next(name for name in chain(own, free, counted) if folded(name) not in taken))
         taken.add(folded(chosen[-1]))
     return chosen

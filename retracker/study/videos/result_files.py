@@ -87,6 +87,7 @@ class Request:
     inputs: Collection[Path]  # the user's files that it reads
     stills: Sequence[Path] = ()
     uncorrected_run: str = ""
+    tracked_as: str = ""  # what the run's hash calls the video
 
 
 def names_hash(files: Sequence[Path]) -> str:
@@ -108,9 +109,11 @@ class ResultFiles:
         self.name = name
         self.written: dict[str, Written] = {}  # by format, in the order in which they were written
         self._made_from: dict[str, str] = {}  # by format, its options when the .npz was read
+        self.tracked_as = request.tracked_as  # the video's path when it was first tracked
         self._record = output_names.record_of(request.out, name)
         with suppress(OSError, ValueError, LookupError, TypeError):  # then nothing is known, and all is kept
             record = json.loads(self._record.read_bytes())
+            self.tracked_as = self.tracked_as or record.get("tracked_as", record["source"])
             for kind, entry in record["files"].items() if record["version"] == RECORD_VERSION else ():
                 if self.path(kind).is_file():
                     self.written[kind] = Written(**entry | {"contents": self._contents(entry["contents"])})
@@ -125,6 +128,10 @@ class ResultFiles:
 
     def path(self, kind: str, name: str | None = None) -> Path:
         return self.request.out / f"{name or self.name}_tracks{ENDINGS[kind]}"
+
+    def existing(self) -> list[str]:
+        """The formats that have a file of this name, whoever wrote it."""
+        return [kind for kind in ENDINGS if self.path(kind).is_file()]
 
     def is_done(self, kind: str) -> bool:
         """Whether this run has finished that file, whatever a person has done to it since."""
@@ -230,6 +237,23 @@ class ResultFiles:
                 say(f"kept the earlier {self.path(kind).name} as {self.path(kind, name)}")
         return errors
 
+    def take_over(self, other: "ResultFiles", kinds: Collection[str]) -> None:
+        """Make some files of another name those of this name and video. Raises OSError if that fails."""
+        self.written |= other.written
+        self.tracked_as = other.tracked_as
+        self._write_record()
+        if other.name != self.name:
+            other.move_to(self.name, kinds)
+
+    def move_to(self, name: str, kinds: Collection[str]) -> None:
+        """Rename some files, and drop the record. The .npz goes last, so that the move is begun again."""
+        moves = {self.path(kind): self.path(kind, name) for kind in sorted(kinds, key="npz".__eq__)}
+        if (unreviewed := unreviewed_path(self.path("npz"))).is_file():
+            moves = {unreviewed: unreviewed_path(self.path("npz", name))} | moves
+        for source, target in moves.items():
+            host.replace(source, target)
+        self._record.unlink(missing_ok=True)
+
     def earlier_name(self) -> str:
         """Choose an unused name for files that are moved aside."""
         names = (f"{self.name}_earlier{number}" for number in count(1))
@@ -275,11 +299,21 @@ class ResultFiles:
         self._made_from = {kind: self._options(kind) for kind in self.request.formats}
 
     def _save_record(self) -> None:
+        with suppress(OSError):  # the results matter more
+            self._write_record()
+
+    def _write_record(self) -> None:
         source = output_names.stored_name(self.request.out, self.request.video)
         files = {kind: asdict(written) for kind, written in self.written.items()}
         record = {"version": RECORD_VERSION, "source": source, "files": files}
-        with suppress(OSError), replacing(self._record, durable=True) as partial:  # the results matter more
+        record |= {"tracked_as": self.tracked_as} if self.tracked_as not in ("", source) else {}
+        with replacing(self._record, durable=True) as partial:
             partial.write_text(json.dumps(record, indent=1), encoding="utf-8")
+
+
+def files_named(out: Path, name: str, video: str = "") -> ResultFiles:
+    """Read the record of a result, outside any run."""
+    return ResultFiles(Request(out=out, video=video, run="", formats={"npz": ""}, inputs=()), name)
 
 
 @contextmanager

@@ -3,7 +3,8 @@
 import json
 import os
 import time
-from collections.abc import Sequence
+import zlib
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 from hashlib import sha256
@@ -11,12 +12,17 @@ from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
 
+import numpy as np
+from numpy.lib.npyio import NpzFile
+
 from retracker import host
 from retracker.media.files import HASHED_BYTES, fingerprint, open_npz, sample_of, write_text
 from retracker.media.folders import is_video
 from retracker.media.track_files import read_point_names
+from retracker.study.videos.contents import KnownVideo
+from retracker.study.videos.following import ENDING, known_video, moved_results, result_names
 from retracker.study.videos.output_names import HIDDEN, record_of, stored_name
-from retracker.study.videos.result_files import Contents, Request, ResultFiles
+from retracker.study.videos.result_files import UNKNOWN_RUN, Contents, ResultFiles, files_named
 from retracker.study.videos.reviewed_files import Review, read_review, unreviewed_path
 
 SETTLED_S = 3  # some file systems round times to two seconds
@@ -34,19 +40,33 @@ class Result(NamedTuple):
     review: Review | None
     roles: tuple[tuple[str, str], ...]  # the individual and the part of each point
     has_queries: bool  # as no detector's result has
+    video: KnownVideo
+    tracked_as: str  # what its run calls the video; empty if it has no record
 
     @staticmethod
     def among(files: ResultFiles) -> "Result | None":
-        if "npz" not in files.written:
-            return None
+        """Read the .npz of a name. One without a record counts if it says which video it is of."""
         path = files.path("npz")
+        written = files.written.get("npz")
+        video = known_video(path)
+        if written is None and (video.num_bytes is None or video.has_other_contents(files.request.video)):
+            return None
+        contents = written.contents if written else None
         texts = {}
         has_queries = False
         with suppress(OSError, ValueError), open_npz(path, "tracks") as arrays:  # its reader names damage
             texts = read_point_names(arrays)
             has_queries = "queries" in arrays
+            contents = contents or _contents_of(arrays, is_detected="parts" in texts and not has_queries)
+        if contents is None:
+            return None
         roles = tuple(zip(texts.get("individuals", ()), texts.get("parts", ()), strict=False))
-        return Result(files.name, path, files.written["npz"].contents, read_review(path), roles, has_queries)
+        tracked_as = files.tracked_as if written else ""
+        return Result(files.name, path, contents, read_review(path), roles, has_queries, video, tracked_as)
+
+    @property
+    def is_recorded(self) -> bool:
+        return bool(self.tracked_as)
 
     @property
     def origin(self) -> str:
@@ -69,17 +89,24 @@ class Result(NamedTuple):
 
 
 class ResultFolder:
-    """Reads the records that the batch keeps, whether the app or the command has run it."""
+    """Knows the result of each video, whether the app or the command has written it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.journals: set[str] = set()  # the runs that were begun, and not finished
         self.by_video: dict[str, Result] = {}  # by its path, seen from the folder
+        self.moved: dict[str, Path] = {}  # by their names, the videos of results that have not followed them
         self._failures: dict[str, tuple[int, str]] = {}  # the size that the video had, and the cause
         self._lock = Lock()
         self._scanned: object = None
-        self._records: dict[tuple[str, Stamp, Stamp], dict[str, Result]] = {}
+        self._results: dict[tuple[str, Stamp, Stamp], Result | None] = {}
         self._stored_name = cache(lambda video: stored_name(folder, str(video)))
+
+    def find_videos(self, videos: Iterable[Path]) -> None:
+        """Scan, and give each of these videos that was moved or renamed its result."""
+        self.moved = moved_results(self.folder, videos)
+        self._scanned = None
+        self.scan()
 
     def of(self, video: Path) -> Result | None:
         """Return a video's result as of the last scan."""
@@ -93,11 +120,11 @@ class ResultFolder:
     def forget(self, name: str) -> None:
         """Have the next scan read a result that was rewritten, perhaps with the same size and time."""
         with self._lock:
-            self._records = {key: record for key, record in self._records.items() if key[0] != name}
+            self._results = {key: result for key, result in self._results.items() if key[0] != name}
             self._scanned = None
 
     def scan(self) -> None:
-        """Read the records that have changed."""
+        """Read the results that have changed."""
         hidden = self.folder / HIDDEN
         with self._lock:
             stamps = [stamp_of(self.folder), stamp_of(hidden)]
@@ -107,28 +134,50 @@ class ResultFolder:
             self._scanned = stamps if is_settled else None
 
             keys = [
-                (record.stem, stamp_of(record), stamp_of(self.folder / f"{record.stem}_tracks.npz"))
-                for record in hidden.glob("*.json")
+                (name, stamp_of(record_of(self.folder, name)), stamp_of(self.folder / f"{name}{ENDING}"))
+                for name in result_names(self.folder)
             ]
             keys.sort(key=lambda key: key[2] or ())
-            self._records = {key: self._records.get(key) or self._read(key[0]) for key in keys}
-            # Of a video's several results, the latest finished one counts.
-            results = [entry for record in self._records.values() for entry in record.items()]
-            self.by_video = dict(sorted(results, key=lambda entry: entry[1].contents.is_finished))
+            self._results = {
+                key: self._results.get(key) or Result.among(files_named(self.folder, key[0])) for key in keys
+            }
+            self.by_video = self._by_video(list(filter(None, self._results.values())))
             self.journals = {state.parent.name for state in hidden.glob("*/state.zip")}
             self._failures = _read_failures(hidden)
 
-    def _read(self, name: str) -> dict[str, Result]:
-        """Read a record as its video and result; nothing if it is damaged or has no .npz."""
-        with suppress(OSError, ValueError, LookupError, TypeError):
-            if result := Result.among(files_named(self.folder, name)):
-                return {json.loads(record_of(self.folder, name).read_bytes())["source"]: result}
-        return {}
+    def _by_video(self, results: list[Result]) -> dict[str, Result]:
+        """Of a video's several results, the latest finished one of its present contents counts."""
+
+        def video_of(result: Result) -> Path | str:
+            found = self.moved.get(result.name)  # another result may have taken the name since
+            return found if found and not result.video.has_other_size(found) else result.video.place
+
+        def rank(result: Result) -> tuple[bool, ...]:
+            fits = not result.video.has_other_size(video_of(result))
+            return fits, result.name in self.moved, result.contents.is_finished, result.is_recorded
+
+        return {
+            self._stored_name(video): one for one in sorted(results, key=rank) if (video := video_of(one))
+        }
 
 
-def files_named(out: Path, name: str, video: str = "") -> ResultFiles:
-    """Read the record of a result, outside any run."""
-    return ResultFiles(Request(out=out, video=video, run="", formats={"npz": ""}, inputs=()), name)
+def _contents_of(arrays: NpzFile, *, is_detected: bool) -> Contents:
+    """Describe a result whose run is not known. It is taken to be finished."""
+    visible = arrays["visible"]
+    num_frames, num_points = visible.shape
+    frames = arrays.get("frames", np.arange(num_frames))
+    checksum = zlib.crc32(arrays["tracks"].tobytes())
+    return Contents(
+        run=f"{UNKNOWN_RUN}{checksum}" if is_detected else "",
+        is_finished=True,
+        is_checked=False,
+        start=int(frames.min()),
+        stride=int(np.diff(frames[:2]).max(initial=1)),
+        num_frames=num_frames,
+        num_points=num_points,
+        visible=float(visible.mean()),
+        doubtful=None,
+    )
 
 
 def note_failure(out: Path, video: str, cause: str) -> None:
@@ -142,11 +191,11 @@ def note_failure(out: Path, video: str, cause: str) -> None:
             host.remove(note)
 
 
-def video_fingerprint(out: Path, files: Sequence[Path]) -> str:
+def video_fingerprint(out: Path, tracked_as: str, files: Sequence[Path]) -> str:
     """As ``fingerprint``, but a large video keeps its first one when copying gives it another time."""
     if len(files) != 1 or not is_video(files[0]) or (num_bytes := files[0].stat().st_size) <= HASHED_BYTES:
         return fingerprint(files)
-    note = _note_on(out, f"{stored_name(out, str(files[0]))} {num_bytes} {sample_of(files[0])}", ".video")
+    note = _note_on(out, f"{tracked_as} {num_bytes} {sample_of(files[0])}", ".video")
     with suppress(OSError, ValueError):
         return json.loads(note.read_bytes())
     first = fingerprint(files)

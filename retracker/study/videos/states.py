@@ -1,8 +1,10 @@
-"""The folder of results as the browser app sees it: which videos the present detector has tracked."""
+"""The folder of results of a study: which videos the present detector has tracked."""
 
+import json
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from enum import StrEnum
 from functools import cache
@@ -11,14 +13,17 @@ from pathlib import Path
 from shutil import copyfile
 
 from retracker import shell
-from retracker.detection.detector import Detector
-from retracker.media.files import replacing
+from retracker.detection.detector import Detector, read_outline
+from retracker.media.files import replacing, write_text
 from retracker.study.batch.options import TrackOptions
-from retracker.study.batch.requests import run_facts, video_facts
+from retracker.study.batch.requests import RunFacts, run_facts, video_facts
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.videos.listing import KeyframeRows, Summary
+from retracker.study.videos.output_names import HIDDEN
 from retracker.study.videos.result_folder import ResultFolder, Stamp, stamp_of
 from retracker.tracking.names import Names
+
+WEIGHTS = "app.weights"  # a note of those that the app has tracked with, which the commands cannot know
 
 
 class State(StrEnum):
@@ -41,7 +46,7 @@ class Results(ResultFolder):
         self._options = TrackOptions(out=folder, save="npz", ckpt=ckpt, device=device)
         self._run_of: Callable[[tuple[str, ...], KeyframeRows], str] | None = None
         self._hashing = ThreadPoolExecutor(max_workers=1, thread_name_prefix="hashing")
-        self._fingerprints: dict[tuple[Path, Stamp], Future[list[str]]] = {}
+        self._fingerprints: dict[tuple[Path, Stamp, str], Future[list[str]]] = {}
 
     def close(self) -> None:
         self._hashing.shutdown(cancel_futures=True)
@@ -59,8 +64,24 @@ class Results(ResultFolder):
                 if path.exists():
                     names = (path.with_stem(f"{path.stem}_earlier{number}") for number in count(1))
                     copyfile(path, next(name for name in names if not name.exists()))
-        args = self.arguments(path)
-        facts = run_facts(args, shell.load_model(args.ckpt, "cpu"), [], detector, Names(detector.names))
+        facts = self._facts_of(detector)
+        with suppress(OSError):
+            write_text(self.folder / HIDDEN / WEIGHTS, json.dumps(facts.weights, default=str))
+        self._compare_with(facts)
+
+    def open_detector(self) -> None:
+        """Compare with the detector and the weights that the app has last used, if they can be read."""
+        with suppress(OSError, ValueError):
+            facts = self._facts_of(read_outline(self.detector_file))
+            with suppress(FileNotFoundError):  # release 0.7.0 keeps no note
+                facts = facts._replace(weights=json.loads((self.folder / HIDDEN / WEIGHTS).read_bytes()))
+            self._compare_with(facts)
+
+    def _facts_of(self, detector: Detector) -> RunFacts:
+        args = self.arguments(self.detector_file)
+        return run_facts(args, shell.load_model(args.ckpt, "cpu"), [], detector, Names(detector.names))
+
+    def _compare_with(self, facts: RunFacts) -> None:
         self._run_of = cache(lambda video, keyframes: facts.for_video(list(video), keyframes).digest())
 
     def run_of(self, video: Path, keyframes: KeyframeRows, deadline: float | None) -> str | None:
@@ -70,11 +91,12 @@ class Results(ResultFolder):
         """
         if self._run_of is None or (stamp := stamp_of(video)) is None:
             return None
-        if (video, stamp) not in self._fingerprints:
-            self._fingerprints[video, stamp] = self._hashing.submit(
-                video_facts, self.folder, str(video), [video]
-            )
-        future = self._fingerprints[video, stamp]
+        result = self.of(video)
+        tracked_as = (result and result.tracked_as) or self._stored_name(video)
+        key = video, stamp, tracked_as
+        if key not in self._fingerprints:
+            self._fingerprints[key] = self._hashing.submit(video_facts, self.folder, tracked_as, [video])
+        future = self._fingerprints[key]
         if future.exception(deadline and max(0, deadline - time.monotonic())):
             return None
         return self._run_of(tuple(future.result()), keyframes)

@@ -1,0 +1,178 @@
+"""A result belongs to a video's contents, and each result in a folder has a row or a note."""
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from retracker import host, summarise
+from retracker.media.files import write_npz
+from retracker.media.video import read_video, write_video
+
+TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"
+FRAMES = {"a.mp4": 4, "b.mp4": 6}  # by their durations, the rows tell which video they are of
+
+
+def film(path, num_frames):
+    Path(path).parent.mkdir(exist_ok=True, parents=True)
+    write_video(Path(path), read_video("clip.mp4")[0][:num_frames], fps=8)
+
+
+def rename(*steps):
+    for old, new in map(str.split, steps):
+        Path("study", new).parent.mkdir(exist_ok=True)
+        Path("study", old).rename(Path("study", new))
+
+
+def exchange():
+    rename("a.mp4 c.mp4", "b.mp4 a.mp4", "c.mp4 b.mp4")
+
+
+def rows(folder="study"):
+    return {row["video"]: round(8 * row["duration_s"]) for row in summarise(folder).rows}
+
+
+def notes(folder="study"):
+    return " ".join(summarise(folder).notes)
+
+
+def files():
+    return {file.name: file.read_bytes() for file in Path("study/tracks").glob("[!.]*")}
+
+
+@pytest.fixture(autouse=True)
+def _study(run, capsys):
+    for name, num_frames in FRAMES.items():
+        film(f"study/{name}", num_frames)
+    assert run(TRACK) == 0
+    capsys.readouterr()
+
+
+@pytest.mark.parametrize("measured", ["study", "study/tracks"])
+def test_after_an_exchange_of_names_each_row_has_its_own_animal(measured):
+    exchange()
+    assert (rows(measured), notes(measured)) == ({"a.mp4": 6, "b.mp4": 4}, "")
+
+
+def test_results_that_know_only_the_size_of_their_video_follow_it():
+    """As those of release 0.7.0."""
+    for file in Path("study/tracks").glob("*.npz"):
+        write_npz(file, **dict(np.load(file)) | {"video_sample": None})
+    exchange()
+    assert rows() == {"a.mp4": 6, "b.mp4": 4}
+
+
+def test_measuring_renames_no_file():
+    before = files()
+    exchange()
+    rows()
+    assert files() == before
+
+
+def test_tracking_gives_all_formats_the_present_names_without_tracking_again(run, capsys):
+    before = files()
+    exchange()
+    assert run(TRACK) == 0 and capsys.readouterr().out.count("done before") == 2
+    assert files() == {{"a": "b", "b": "a"}[name[0]] + name[1:]: content for name, content in before.items()}
+
+
+@pytest.mark.parametrize("hashed_bytes", [0, 2**26], ids=["large", "small"])
+def test_a_video_that_is_renamed_twice_stays_done(run, capsys, monkeypatch, hashed_bytes):
+    monkeypatch.setattr("retracker.media.files.HASHED_BYTES", hashed_bytes)
+    monkeypatch.setattr("retracker.study.videos.result_folder.HASHED_BYTES", hashed_bytes)
+    run(TRACK)
+    for steps in (["a.mp4 x/m.mp4", "b.mp4 y/m.mp4"], ["x control", "y treated"]):
+        rename(*steps)
+        capsys.readouterr()
+        assert run(TRACK) == 0 and capsys.readouterr().out.count("done before") == 2
+    assert rows() == {"control/m.mp4": 4, "treated/m.mp4": 6}
+
+
+def test_a_new_video_under_a_former_name_replaces_no_result(run):
+    rename("a.mp4 c.mp4")
+    film("study/a.mp4", 5)
+    assert run(TRACK.replace("track study", "track study/a.mp4")) == 0
+    assert rows() == {"a.mp4": 5, "b.mp4": 6, "c.mp4": 4}
+
+
+def test_the_result_of_a_video_that_another_has_replaced_is_kept(run):
+    before = files()
+    Path("study/b.mp4").replace("study/a.mp4")
+    assert rows() == {"a.mp4": 6}
+    assert run(TRACK) == 0
+    assert files() == {name.replace("a_", "a_earlier1_").replace("b_", "a_"): before[name] for name in before}
+
+
+@pytest.mark.parametrize("num_moves", range(8))
+def test_renaming_that_is_killed_is_finished_by_the_next_run(run, monkeypatch, num_moves):
+    before, replace, moves = files(), host.replace, []
+
+    def dying(source, target):
+        if "_tracks" in target.name and moves.append(target) is None and len(moves) == num_moves + 1:
+            raise SystemExit(137)
+        replace(source, target)
+
+    exchange()
+    monkeypatch.setattr(host, "replace", dying)
+    assert run(TRACK) == 137
+    assert rows() == {"a.mp4": 6, "b.mp4": 4}
+    assert run(TRACK) == 0
+    assert files() == {{"a": "b", "b": "a"}[name[0]] + name[1:]: content for name, content in before.items()}
+
+
+def test_a_result_that_gives_the_queries_keeps_its_name(run):
+    rename("a.mp4 c.mp4")
+    assert run("track study/c.mp4 --queries study/tracks/a_tracks.npz --save npz --out study/tracks") == 0
+    assert {"a_tracks.npz", "c_tracks.npz"} <= files().keys()
+
+
+def test_a_video_whose_file_has_changed_is_named_as_outdated():
+    film("study/a.mp4", 5)
+    assert notes().startswith("The tracks of a.mp4 are outdated.")
+
+
+def test_without_the_records_results_count_and_an_earlier_one_is_no_animal():
+    shutil.rmtree("study/tracks/.retracker")
+    shutil.copy("study/tracks/a_tracks.npz", "study/tracks/a_earlier1_tracks.npz")
+    assert rows() == FRAMES
+    assert rows("study/tracks") == {"a_tracks.npz": 4, "b_tracks.npz": 6}
+    assert notes() == "Left out tracks/a_earlier1_tracks.npz: replaced by a later result."
+
+
+def test_a_video_may_be_named_like_an_earlier_result(run):
+    rename("a.mp4 b_earlier1.mp4")
+    run(TRACK)
+    assert rows() == {"b_earlier1.mp4": 4, "b.mp4": 6}
+
+
+@pytest.fixture
+def from_a_laptop(run):
+    film("laptop/c.mp4", 5)
+    assert run(TRACK.replace("study", "laptop")) == 0
+
+
+@pytest.mark.usefixtures("from_a_laptop")
+def test_a_result_that_is_copied_in_with_its_video_has_a_row():
+    shutil.copy("laptop/tracks/c_tracks.npz", "study/tracks")
+    shutil.copy("laptop/c.mp4", "study/d.mp4")
+    assert (rows(), notes()) == (FRAMES | {"d.mp4": 5}, "")
+
+
+@pytest.mark.usefixtures("from_a_laptop")
+@pytest.mark.parametrize("name", ["c_tracks.npz", "old/more/c_tracks.npz", "third.npz", "c_tracks.csv"])
+def test_every_other_result_has_a_note_in_a_study_and_a_row_among_results(name):
+    Path("study/tracks", name).parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(f"laptop/tracks/c_tracks{name[-4:]}", f"study/tracks/{name}")
+    assert rows() == FRAMES and f"Left out tracks/{name}: " in notes()
+    assert rows("study/tracks") == FRAMES | ({name: 5} if name.endswith("npz") else {})
+
+
+def test_a_copy_of_a_result_is_no_further_animal():
+    shutil.copy("study/tracks/a_tracks.npz", "study/tracks/a_tracks - Copy.npz")
+    assert rows("study/tracks") == FRAMES and "a_tracks - Copy.npz" in notes("study/tracks")
+
+
+def test_arrays_that_are_no_result_get_no_note():
+    np.savez("study/calibration.npz", matrix=np.eye(3))
+    assert notes() == ""
