@@ -164,8 +164,8 @@ class Demo:
         stack.callback(results.close)
         self._workspace = Workspace(self._folder, self.device, home, results)
         self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
-        self._worker = Worker(self.net, self.image_size)
         self._study = Study(self._workspace)
+        self._worker = Worker(self.net, self.image_size, self._study.track_awaited)
 
     def _remove_unused_home(self, project: Path) -> None:
         if project.exists():
@@ -301,7 +301,7 @@ class Demo:
         if self._is_study:
             self._workspace.save_detector()
         for session in () if self._is_study else self._sessions:
-            self._add_detector(session)
+            session.await_detector(self._workspace.detector)
         return True
 
     @property
@@ -359,9 +359,6 @@ class Demo:
             if session.job.active:
                 session.job.cancel()
         return self.overview(request)
-
-    def _add_detector(self, session: Session) -> None:
-        session.add_detector(self._workspace.detector, look_alike=self._workspace.scheme.look_alike)
 
     def close_session(self, request: Request) -> Response:
         key = request.path_params["session"]
@@ -453,7 +450,8 @@ class Demo:
         return JSONResponse(self._learner.to_json())
 
     async def apply_detector(self, request: Request) -> Response:
-        return await self.edit(lambda session, _: self._add_detector(session), request)
+        """Have the next request to track apply the detector. The page asks ``detect_all`` instead."""
+        return await self.edit(lambda session, _: session.await_detector(self._workspace.detector), request)
 
     def stop_learning(self, _: Request) -> Response:
         self._learner.stop()

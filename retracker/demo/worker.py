@@ -3,10 +3,9 @@
 import traceback
 from bisect import bisect
 from collections import deque
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
-from dataclasses import replace
 from http import HTTPStatus
 from operator import attrgetter
 from threading import Event
@@ -20,9 +19,16 @@ from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
 from retracker.stages.dino.step import between_looks
-from retracker.study.project.detector import Detection
 from retracker.study.project.job import Job
-from retracker.study.project.points import TRACK, TRACK_FIELDS, Segment, UserError, entries_of, naming
+from retracker.study.project.points import (
+    NO_ENTRIES,
+    TRACK,
+    TRACK_FIELDS,
+    Segment,
+    UserError,
+    entries_of,
+    naming,
+)
 from retracker.study.project.session import Session
 from retracker.study.review.corrections import spread_next, waiting_points
 from retracker.tracking.driver import Activity, Driver, Step
@@ -34,21 +40,27 @@ from retracker.types import Tracks
 
 # A correction is tracked so many frames each way, and so many times as far until it meets the old track.
 REACH, REACH_GROWTH = 32, 4
-NO_ENTRIES = np.zeros(0, TRACK)
 
 
 class Worker:
     """Runs tracking jobs round-robin, a frame at a time; those that a page polls go first."""
 
-    def __init__(self, net: nn.Module, image_size: int | None) -> None:
+    def __init__(
+        self,
+        net: nn.Module,
+        image_size: int | None,
+        detect: Callable[[Session], Iterable[int]] = lambda _: (),
+    ) -> None:
+        """``detect`` gives the steps that apply the detector to a session that awaits it."""
         self._net, self._image_size = net, image_size
+        self._detect = detect
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tracking")
         self._jobs: list[Job] = []
         self._is_closed = False
         self.compiling = Event()  # for whoever learns that the tracker is being compiled
 
     def start(self, session: Session, *, backward: bool, check: bool = False) -> None:
-        """Track a session's open segments, and with ``check`` track them back; detect what is to be detected.
+        """Track a session's open segments, and with ``check`` track them back; update its detected points.
 
         Raises UserError if there are none, or a job is running.
         """
@@ -57,7 +69,8 @@ class Worker:
                 raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
             segments = session.open_segments(backward=backward)
             span = session.work.span
-            detects = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
+            is_open = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
+            detects = is_open or bool(session.work.awaited)
             if not (segments or detects):
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
@@ -135,7 +148,8 @@ class Worker:
                 if check and tracked and not job.stopped:
                     yield from check_segments(session, tracked, *self._driver(session, tracked))
                 if detects and not job.stopped:  # last, since it fails without the detector
-                    detect(session, self._net)
+                    yield from self._detect(session)
+                    finish_detected(session, self._net)
         finally:
             with session.lock:
                 session.touch(segment.key for segment in segments)  # pages have seen only previews
@@ -174,69 +188,19 @@ class SessionVideo(VideoFile):
         return ((None, frame) for _, frame in self._session.decode(range(self._session.clip.num_frames)))
 
 
-def detect(session: Session, net: nn.Module) -> None:
-    """Give the detected points the tracks that they lack, and spread their corrections."""
-    job, detection, span = session.job, session.work.detection, session.work.span
-    if detection is not None:
-        may_exchange = detection.detector.num_animals > 1  # labels also say which animal is which
-        if may_exchange or not (detection.covers(span) and is_complete(session, span)):
-            apply_detection(session, detection, net)
+def finish_detected(session: Session, net: nn.Module) -> None:
+    """Spread the corrections of the detected points. Raises UserError if they lack chosen frames."""
+    job, span = session.job, session.work.span
     job.begin_pass("spreading corrections", 0)
     while not job.stopped and spread_next(session, net):
         pass
-    if not job.stopped and not is_complete(session, span):
+    points = session.detected_points()
+    # A part that was added after learning has only its labels.
+    expected = [point for point in points if point.has_track] or points
+    if not job.stopped and not all(point.track["known"][span.start : span.stop].all() for point in expected):
         raise UserError(
             "some frames have not been detected: learn or open the points' detector, and apply it"
         )
-
-
-def is_complete(session: Session, span: range) -> bool:
-    """Tell whether these frames are detected. A part that was added after learning has only its labels."""
-    detection = session.work.detection
-    expected = [
-        point for point in session.detected_points() if detection is None or point.key in detection.keys
-    ]
-    return all(point.track["known"][span.start : span.stop].all() for point in expected)
-
-
-def apply_detection(session: Session, detection: Detection, net: nn.Module) -> None:
-    """Replace the tracks of the detector's points by new ones through their labels."""
-    is_new = not detection.covers(session.work.span)
-    if is_new:
-        search(session, detection, net)
-    session.job.begin_pass("choosing the best positions", 0)
-    points = {point.key: point for point in session.detected_points()}
-    if is_new and detection.sorts_labels:
-        points = detection.with_sorted_labels(points, net)
-        detection.sorts_labels = not detection.covers(session.work.span)
-    tracks = {key: point.track.copy() for key, point in points.items()}
-    if detection.frames:
-        labels = {key: point.labels for key, point in points.items()}
-        result = detection.tracks(labels, net, session.work.exchanges)
-        if is_new:
-            detection.judge(result)
-        elif is_complete(session, session.work.span) and not detection.is_reordered(result, points):
-            return  # spreading the labels is enough, and keeps the review
-        columns = dict(zip(detection.keys, entries_of(result).T, strict=True))
-        for key in tracks.keys() & columns.keys():
-            tracks[key][detection.frames.start : detection.frames.stop] = columns[key]
-    with session.lock:
-        session.amend(replace(points[key], track=track) for key, track in tracks.items())
-
-
-def search(session: Session, detection: Detection, net: nn.Module) -> None:
-    """Let the detector look at the chosen frames. Other videos wait for that."""
-    job, span = session.job, session.work.span
-    numbers = iter(span)
-    job.expect(len(span))
-    job.begin_pass("detecting", len(span))
-
-    def advance() -> None:
-        job.advance({"t": next(numbers), "ids": [], "entries": NO_ENTRIES})
-
-    job.cuts |= set(detection.search(span, net, advance, lambda: job.stopped))
-    if not job.stopped and detection.frames and not detection.covers(span):
-        session.shorten(detection.frames.stop)
 
 
 def frames_spanned(segments: list[Segment]) -> range:

@@ -66,12 +66,35 @@ def quick_learning(monkeypatch):
     )
 
 
+@pytest.fixture(scope="module")
+def expected(net, video, detector_file):
+    return retracker.track(net, video, retracker.read_detector(detector_file))
+
+
 @pytest.fixture
-def detected(open_page, video, detector_file):
-    page = open_page(video)
-    page.client.put(
-        "/api/detector?name=beetle.safetensors", content=detector_file.read_bytes()
-    ).raise_for_status()
+def undetected(open_page, video, detector_file):
+    return with_detector(open_page(video), detector_file)
+
+
+@pytest.fixture
+def detected(undetected, expected):
+    """With the detector's tracks from a file, since a batch takes seconds to start."""
+    return with_tracks(undetected, expected)
+
+
+def with_detector(page, path):
+    page.client.put(f"/api/detector?name={path.name}", content=path.read_bytes()).raise_for_status()
+    return page
+
+
+def with_tracks(page, result):
+    result.save(path := page.folder / "opened.npz")
+    url = f"{page.url}/points/table?name=a.npz&tracks=1"
+    page.client.post(url, content=path.read_bytes()).raise_for_status()
+    return page
+
+
+def applied(page):
     page.ask("POST", "/detector")
     assert page.track()["condition"] == "done"
     return page
@@ -289,8 +312,8 @@ def test_what_is_missing_is_said(open_page, client, video):
     assert outcome(client)["error"].startswith("too few labels")
 
 
-def test_tracks_and_proposals_are_those_of_python(detected, net, video, detector_file):
-    expected = retracker.track(net, video, retracker.read_detector(detector_file))
+def test_tracks_and_proposals_are_those_of_python(undetected, expected):
+    detected = applied(undetected)
     result = detected.tracks()
     assert (result.names, result.queries, result.keyframes) == (PARTS, None, None)
     torch.testing.assert_close(result.tracks, expected.tracks)
@@ -318,9 +341,53 @@ def test_what_was_called_right_outlasts_the_next_correction(detected):
 def test_keyframes_count_in_the_video_when_only_some_frames_are_chosen(detected):
     detected.ask("PUT", "/span", first=4, last=9)
     detected.correct(1, 6, [70, 30])
-    detected.ask("POST", "/detector")
-    assert detected.track()["frames_tracked"] == 6
-    assert detected.tracks().tracks[2, 0].tolist() == [70, 30]
+    assert applied(detected).tracks().tracks[2, 0].tolist() == [70, 30]
+
+
+def test_the_whole_video_is_detected_when_only_some_frames_are_chosen(undetected):
+    undetected.ask("PUT", "/span", first=4, last=9)
+    undetected.ask("POST", "/detector")
+    assert undetected.track()["frames_tracked"] == 12
+
+
+def test_a_cancelled_detection_goes_on_with_the_next_request_to_track(undetected, expected):
+    undetected.ask("POST", "/detector")
+    undetected.ask("POST", "/track")
+    while undetected.ask("GET", "/progress")["activity"] != "detecting":
+        time.sleep(0.02)
+    undetected.ask("POST", "/cancel")
+    assert undetected.wait()["condition"] == "cancelled"
+    assert not any(point["t"] for point in undetected.ask("GET")["changed"])
+    undetected.track()
+    torch.testing.assert_close(undetected.tracks().tracks, expected.tracks)
+
+
+@pytest.mark.usefixtures("undetected")
+def test_a_video_waits_for_the_batch_of_another(open_page, client, video, expected):
+    client.post("/api/workspace/detect?background=1").raise_for_status()
+    torch.testing.assert_close(applied(open_page(video)).tracks().tracks, expected.tracks)
+
+
+def test_clicked_points_are_tracked_with_the_detector(undetected):
+    undetected.add(0, [40, 40])
+    assert [len(point["t"]) for point in applied(undetected).ask("GET")["changed"]] == [12] * 5
+
+
+def test_a_part_that_was_added_after_learning_does_not_fail_tracking(detected, client):
+    client.put("/api/workspace/scheme", json={"parts": (*PARTS, "horn")})
+    detected.ask("PUT", "/labels", t=3, answers={"horn": [40, 40]})
+    assert detected.track()["condition"] == "done"
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_applying_the_detector_again_replaces_opened_tracks(
+    make_app, open_page, video, detector_file, expected, tmp_path, is_kept
+):
+    app = make_app(None, save_in=tmp_path if is_kept else None)
+    with pytest.importorskip("starlette.testclient").TestClient(app) as client:
+        page = applied(with_detector(open_page(video, client), detector_file))
+        with_tracks(page, replace(expected, tracks=expected.tracks + 1))
+        torch.testing.assert_close(applied(page).tracks().tracks, expected.tracks)
 
 
 def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(detected, open_page):
@@ -345,17 +412,15 @@ def test_saved_tracks_of_a_detector_get_no_keyframes(detected, open_page, video,
     assert [(point["kind"], point["anchors"]) for point in reply["changed"]] == [("detected", [])] * 4
 
 
-def test_a_correction_of_opened_tracks_does_not_bring_back_the_earlier_detector(detected, tmp_path):
-    before = detected.tracks()
-    other = replace(before, tracks=before.tracks + 1)
-    other.save(path := tmp_path / "other.npz")
-    detected.client.post(f"{detected.url}/points/table?name=a.npz&tracks=1", content=path.read_bytes())
+def test_a_correction_of_opened_tracks_does_not_bring_back_the_earlier_detector(undetected, expected):
+    other = replace(expected, tracks=expected.tracks + 1)
+    detected = with_tracks(applied(undetected), other)
     detected.correct(2, 5, [50, 60])
     detected.track()
     assert torch.equal(detected.tracks().tracks[:, 0], other.tracks[:, 0])
 
 
-def test_undoing_a_detector_brings_back_the_earlier_one(detected):
+def test_a_detector_that_was_undone_before_tracking_is_not_applied(detected):
     detected.ask("POST", "/detector")
     detected.ask("POST", "/undo")
     detected.correct(2, 5, [50, 60])

@@ -7,7 +7,7 @@ import { $ } from "./dom.js";
 import { fullFrame } from "./frames.js";
 import { describe, listen } from "./keys.js";
 import { Labelling } from "./labelling.js";
-import { mayDetectAgain, mayLose } from "./losses.js";
+import { mayLose } from "./losses.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
 import { Opening } from "./opening.js";
@@ -136,9 +136,7 @@ const tour = new Tour(review, videos, {
 });
 const labelling = new Labelling(videos, { change, visit: turnTo, catchUp, toast, render: () => render() });
 const detector = new Detector(videos, {
-  change,
   toast,
-  track: startTracking,
   applied: () => catchUp().then(() => steps.go("review")),
   render: () => render(),
 });
@@ -487,7 +485,6 @@ function select(id, { reveal = false } = {}) {
 async function startTracking() {
   if (nudge.held) await nudge.end();
   if (starting || tracking.active || $("track").disabled) return;
-  if (!videos.isStudy && !mayDetectAgain(points.list, work.span)) return;
   player.pause();
   starting = true;
   try {
@@ -528,7 +525,7 @@ function render(picture) {
   const focus = points.get(selected) ?? (list.length === 1 ? list[0] : null);
   measuring.show({ clip, work, points, selected, focus, t: shown, locked: tracking.active, recorded });
   labelling.show({ session: clip?.session, t: shown, size: stage.size, points: list, isAtHand: isLabelling() });
-  videos.show(clip?.session, shown, isLabelling());
+  videos.show(clip?.session, shown, { withFrames: isLabelling(), hasDetector: Boolean(clip && detector.state.detector) });
   if (!isTrailChosen) $("trail").value = videos.scheme.edges.length ? 0 : $("trail").defaultValue; // trails obscure a skeleton
   $("trail-length").textContent = $("trail").value;
   const view = { trail: asked === null ? Number($("trail").value) : 0, hidden: $("hidden").checked, labelling: false, prompt: "" };
@@ -551,7 +548,7 @@ function render(picture) {
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
   const tally = tracking.active || !list.length ? null : points.tally(work.span, $("backward").checked);
-  const isQueued = videos.isStudy && videos.busy.some((video) => video.session === clip?.session) && !list.some((point) => point.hasTrack);
+  const isQueued = videos.busy.some((video) => video.session === clip?.session) && !list.some((point) => point.hasTrack);
   $("track").textContent = isQueued ? "Waiting for its tracks …" : tally ? trackWords(tally) : "Track";
   $("track").disabled = isQueued || !tally?.open;
   $("track").classList.toggle("primary", !points.areSpreading || awaitsTracking()); // spreading needs no press

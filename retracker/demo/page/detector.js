@@ -8,7 +8,7 @@ const REPLACED = ["outdated", "checking"]; // states of videos whose finished tr
 const pixels = (value) => (value === null ? "–" : value.toFixed(1));
 
 export class Detector {
-  // Callbacks in `on`: change(ask) makes an edit, track(), applied(), render(), toast(text, options)
+  // Callbacks in `on`: applied(), render(), toast(text, options)
   constructor(videos, on) {
     Object.assign(this, { videos, on });
     this.state = { condition: "idle", share: 0, remarks: [], overview: null, error: null, detector: null }; // as the server has it
@@ -62,13 +62,8 @@ export class Detector {
 
   async apply() {
     await this.videos.refresh();
-    const { list, session, isStudy } = this.videos;
-    const shown = list.filter((video) => video.session === session);
-    if (isStudy) return this.track(shown, `&only=${session}`);
-    if (shown[0].is_detected && !confirm("Replace this video's tracks? Your labels stay.")) return undefined;
-    if (!(await this.on.change(() => own("POST", "/detector", {})))) return undefined;
-    await this.on.track();
-    return this.on.applied();
+    const { list, session } = this.videos;
+    await this.track(list.filter((video) => video.session === session), `&only=${session}`);
   }
 
   // Track those of some videos that are not done, in the background.

@@ -17,14 +17,3 @@ export function mayLoseKeyframes(points, t) {
   const names = tracked.map((point) => point.title).join(", ");
   return !tracked.length || confirm(`Remove this keyframe of ${names}, and the track up to the keyframes around it?`);
 }
-
-// Tell whether a detector may fill some frames. It then tracks all of them anew, also those that were reviewed.
-export function mayDetectAgain(points, [first, last]) {
-  const detected = points.filter((point) => point.kind === "detected" && point.hasTrack);
-  const lacksFrames = detected.some((point) => !point.known(first) || !point.known(last));
-  const isReviewed = detected.some((point) => point.anchors.length);
-  return (
-    !(lacksFrames && isReviewed) ||
-    confirm("Track all chosen frames anew? Your labels stay, but the rest of the review begins anew.")
-  );
-}

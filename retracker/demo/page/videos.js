@@ -22,7 +22,7 @@ export class Videos {
     this.scheme = { parts: [], animals: [], landmarks: [], edges: [], points: [] };
     this.autosave = null;
     this.sent = this.taken = 0; // count requests: an earlier one's answer is out of date
-    this.isStudy = false; // a folder or several videos, which are tracked in the background
+    this.isStudy = false; // a folder or several videos
     this.secondsLeft = null;
     this.session = undefined; // of the video that is shown
     const complain = (error) => on.toast(error.message, { bad: true });
@@ -71,7 +71,7 @@ export class Videos {
     return answers >= Math.max(1, this.scheme.points.length);
   }
 
-  show(session, t, withFrames) {
+  show(session, t, { withFrames, hasDetector }) {
     const { autosave, busy, list } = this;
     this.shown = this.filter.choose(list);
     this.session = session;
@@ -83,7 +83,7 @@ export class Videos {
     $("camera-row").hidden = list.length < 2;
     $("batch-pace").hidden = !busy.length;
     $("batch-pace").textContent = `${counted(busy.length, "video")} to track${this.secondsLeft ? `: about ${duration(this.secondsLeft)}` : ""}`;
-    $("videos").hidden = !this.isStudy && !withFrames;
+    $("videos").hidden = !(this.isStudy || withFrames || hasDetector);
     $("videos-count").textContent = this.shown.length < list.length ? `${this.shown.length} of ${list.length}` : list.length;
     $("autosave").textContent = autosave ? savingWords(autosave) : "";
     $("autosave").classList.toggle("bad", Boolean(autosave?.error));

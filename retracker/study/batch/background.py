@@ -1,16 +1,17 @@
 """Tracking all videos of the browser app: the batch, its results, and each video's line in the list."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from http import HTTPStatus
 from shutil import copyfile
 from threading import Lock
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any
 
 from retracker.study.batch.process import FAILED, BatchProcess
 from retracker.study.project.job import Job
-from retracker.study.project.points import UserError
+from retracker.study.project.points import NO_ENTRIES, UserError
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.project.session import Session
 from retracker.study.project.store import share_detected
@@ -19,6 +20,7 @@ from retracker.study.videos.states import State
 
 MAX_LISTED = 500  # labelled frames of a video that the browser is sent
 HASHING_S = 0.3  # the list waits no longer for videos to be compared with their results
+POLL_S = 0.05  # how often a job looks at the batch
 ADVICE = "Label a few of its frames, and learn again."
 
 
@@ -32,6 +34,10 @@ class Study:
         self._batch: BatchProcess | None = None
         self._jobs: dict[Session, Job] = {}  # until a session has a later job, its progress is the batch's
 
+    @property
+    def _is_busy(self) -> bool:
+        return self._batch is not None and self._batch.has_work
+
     def track(self, sessions: Collection[Session], *, background: bool = True) -> int:
         """Start tracking those videos that are not done, and return their number.
 
@@ -39,7 +45,7 @@ class Study:
         """
         workspace = self._workspace
         with self._lock:
-            if self._batch is not None and self._batch.has_work:
+            if self._is_busy:
                 raise UserError("videos are being tracked: wait for them, or cancel", HTTPStatus.CONFLICT)
             self.close()
             try:
@@ -69,6 +75,51 @@ class Study:
 
         self._results.scan()
         self.track(list(filter(is_unfinished, self._workspace.sessions)))
+
+    def track_awaited(self, session: Session) -> Iterator[int]:
+        """Apply the detector as a part of a session's job, if it awaits that. Yields while a batch runs."""
+        job, awaited = session.job, session.work.awaited
+        while awaited and self._is_busy and not job.stopped:
+            sleep(POLL_S)
+            yield 0
+        if not awaited or job.stopped:
+            return
+        if self.track([session]):
+            self._follow_batch(session)
+
+        with session.lock:
+            job.has_released = True
+            if not job.stopped:
+                session.rewrite(lambda work: replace(work, awaited=()))
+                if any(point.column is None for key, point in session.points.items() if key in awaited):
+                    session.result = ""  # so it takes that again, as after other tracks were opened
+                    self._workspace.store.save(session)
+            self._workspace.refresh([session])
+            if job.stopped:
+                session.work = replace(session.work, awaited=awaited)
+            elif session.fault:
+                raise UserError(session.fault)
+
+    def _follow_batch(self, session: Session) -> None:
+        """Report the batch's progress as that of a session's job, and cancel it with that job."""
+        job, batch, total = session.job, self._batch, session.clip.num_frames
+        assert batch is not None
+        job.expect(total)
+        job.begin_pass("detecting", total)
+        condition, done = "waiting", 0
+        while condition in ("waiting", "running"):
+            sleep(POLL_S)
+            if job.stopped:
+                batch.cancel()
+            condition, share = batch.condition_of(session.video.path) or ("failed", 0.0)
+            while done < round(share * total):
+                job.advance({"t": done, "ids": [], "entries": NO_ENTRIES})
+                done += 1
+        if condition == "cancelled":
+            job.cancel()
+        if condition == "failed":
+            self._results.scan()
+            raise UserError(self._workspace.failure_of(session) or FAILED)
 
     def stands_for(self, session: Session) -> bool:
         """Whether the batch is reported, and cancelled, as this session's job."""
@@ -132,7 +183,7 @@ class Study:
         if state is State.FAILED and condition not in ("waiting", "running"):
             condition, error = "failed", self._workspace.failure_of(session)
         fault = session.fault or self._workspace.publisher.failure_of(session)
-        unfamiliar = summary.unfamiliar or (result and result.contents.unfamiliar)
+        unfamiliar = result and result.contents.unfamiliar
         return {
             "name": session.video.name,
             "frames": [{"t": t, "answers": answers[t], "suggested": t in session.suggested} for t in frames],

@@ -71,4 +71,4 @@ def _remark_on(workspace: Workspace, session: Session) -> str:
     if 0 < share_detected(work) < 1 or not any(point.track["known"][work.span[-1]] for point in tracked):
         return INCOMPLETE
     state = workspace.state_of(session)
-    return OUTDATED if state in (State.OUTDATED, State.FAILED) and work.detection is None else ""
+    return OUTDATED if state in (State.OUTDATED, State.FAILED) else ""

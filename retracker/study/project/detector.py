@@ -1,30 +1,22 @@
-"""A detector at work in the browser app."""
+"""Which of a detector's animals is which, by the labels and marks of a video."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
-from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 from unicodedata import normalize
 
 import numpy as np
-import torch
 from jaxtyping import Float, Int
 from scipy.optimize import linear_sum_assignment
-from torch import nn
 
-from retracker.detection.detector import Detector
 from retracker.detection.keyframes import STAYS
 from retracker.detection.labels.merging import CLEARLY
 from retracker.detection.spreading import REACH
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.media.track_files import frame_numbers
-from retracker.results import TrackResult
 from retracker.study.project.point_names import individuals_and_parts
-from retracker.study.project.points import TRACK_FIELDS, Anchor, Point
-from retracker.tracking.checks import check_tracker
-from retracker.tracking.reading import Clip
+from retracker.study.project.points import TRACK_FIELDS, Point
 from retracker.types import VideoTracks
 
 NEAR = 3 * REACH  # frames on each side of a label; it has spread to less than half of them
@@ -37,87 +29,6 @@ class Exchange(NamedTuple):
 
     t: int
     partners: Mapping[int, int]  # for the key of each of their points, that of the other animal's
-
-
-class Detection:
-    """A detector at work on one video. It keeps the net's candidates, from which tracks are chosen."""
-
-    def __init__(self, detector: Detector, keys: Sequence[int], video: Path, *, sorts_labels: bool) -> None:
-        self.detector = detector
-        self.keys = keys  # of the page's point for each of the detector's
-        self.frames = range(0)  # that have candidates
-        self.sorts_labels = sorts_labels  # they do not yet say which animal is which
-        self.unfamiliar = ""  # a sentence, if the video is unlike those that were labelled
-        self._video = video
-        self._candidates: Any = None
-
-    def covers(self, span: range) -> bool:
-        return span[0] in self.frames and span[-1] in self.frames
-
-    def repeats(self, earlier: "Detection", span: range) -> bool:
-        """Whether it will find in these frames what an earlier one has found."""
-        return self.detector.net is earlier.detector.net and (self.keys, span) == (
-            earlier.keys,
-            earlier.frames,
-        )
-
-    def search(
-        self, span: range, net: nn.Module, progress: Callable[[], None], stop: Callable[[], bool]
-    ) -> tuple[int, ...]:
-        """The slow half, for as many of these frames as there are before ``stop``. Returns the cuts."""
-        clip = Clip(self._source(span), stop, check_tracker(net).tracking.cuts)
-        device = next(net.parameters()).device
-        self._candidates = self.detector.candidates(clip, device, progress)
-        self.frames = span[: clip.num_frames]
-        return tuple(span[cut] for cut in clip.cuts)
-
-    def tracks(
-        self, keyframes: dict[int, list[Anchor]], net: nn.Module, exchanges: Sequence[Exchange] = ()
-    ) -> TrackResult:
-        """The quick half: tracks in ``frames`` that pass through the keyframes of points, by their keys."""
-        start = self.frames.start
-        column_of = {key: n for n, key in enumerate(self.keys)}
-        # In each frame, the detector's column of each point.
-        order = torch.arange(len(self.keys)).repeat(len(self.frames), 1)
-        for t, partners in exchanges:
-            later = order[max(0, t - start) :]
-            later[:] = later[:, [column_of.get(partners.get(key, key), n) for key, n in column_of.items()]]
-
-        rows, names = [], []
-        for key, n in column_of.items():
-            own = [(t - start, x, y) for t, x, y in keyframes.get(key, ()) if t in self.frames]
-            rows += own
-            names += [self.detector.names[order[row, n]] for row, _, _ in own]
-        detector = self.detector.with_keyframes(np.reshape(rows, (-1, 3)), names)
-        result = detector.tracks_of(self._candidates, net, self._source(self.frames))
-        index = torch.arange(len(order))[:, None], order
-        return replace(result, **{name: getattr(result, name)[index] for name in (*TRACK_FIELDS, "reason")})
-
-    def is_reordered(self, result: TrackResult, points: Mapping[int, Point]) -> bool:
-        """Tell whether a result of ``tracks`` names the animals otherwise than these points do."""
-        former = result.tracks.numpy().copy()
-        for n, key in enumerate(self.keys):
-            if key in points:
-                former[:, n] = points[key].track["tracks"][self.frames.start : self.frames.stop]
-        return exchanges_animals(result, former)
-
-    def judge(self, result: TrackResult) -> None:
-        self.unfamiliar = self.detector.unfamiliar(result, self._source(self.frames))
-
-    def with_sorted_labels(self, points: dict[int, Point], net: nn.Module) -> dict[int, Point]:
-        """Sort the labels by the animals that are followed from the first labelled frame."""
-        labels = {key: {anchor.t: anchor for anchor in point.labels} for key, point in points.items()}
-        frames = sorted({t for own in labels.values() for t in own if t in self.frames})
-        columns = [n for n, (individual, _) in enumerate(self.detector.points) if individual != NO_ANIMAL]
-        if len(frames) < 2 or self.detector.num_animals < 2 or not points.keys() >= set(self.keys):
-            return points
-        keys = np.array(self.keys)[columns].reshape(self.detector.num_animals, -1)  # A P
-        first = {key: [own[frames[0]]] for key, own in labels.items() if frames[0] in own}
-        followed = self.tracks(first, net).tracks[:, columns].numpy().reshape(-1, *keys.shape, 2)
-        return sorted_labels(points, keys, followed, self.frames)
-
-    def _source(self, span: range) -> FrameSource:
-        return open_frames(self._video, Window(start=span.start, end=span.stop))
 
 
 def sorted_labels(
@@ -214,17 +125,6 @@ def _reordered(
     """Give each point all that another has in some frames."""
     pairs = zip(keys.ravel().tolist(), others.ravel().tolist(), strict=True)
     return points | {key: points[key].spliced(points[other], frames) for key, other in pairs if key != other}
-
-
-def exchanges_animals(result: TrackResult, former: Float[np.ndarray, "T N 2"]) -> bool:
-    """Tell whether in some frame an animal of a result lies on another one of the former tracks."""
-    columns = columns_by_animal(result)
-    for animal, parts in enumerate(columns if len(columns) > 1 else ()):
-        offsets = former[:, columns] - result.tracks.numpy()[:, None, parts]  # T A P 2
-        distances = np.median(np.linalg.norm(offsets, axis=-1), axis=-1)  # T A
-        if (distances.min(1) < distances[:, animal]).any():
-            return True
-    return False
 
 
 def columns_by_animal(result: VideoTracks) -> Int[np.ndarray, "A P"]:

@@ -30,6 +30,7 @@ TRACK_FIELDS = ("tracks", "visible", "confidence")
 TRACK = np.dtype(
     [("tracks", "f4", 2), ("visible", bool), ("confidence", "f4"), ("known", bool), ("stale", bool)]
 )
+NO_ENTRIES = np.zeros(0, TRACK)
 
 
 class UserError(ValueError):

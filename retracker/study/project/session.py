@@ -16,7 +16,7 @@ from torch import Tensor
 
 from retracker.detection.detector import Detector
 from retracker.media.video import iterate_timed
-from retracker.study.project.detector import Detection, Exchange
+from retracker.study.project.detector import Exchange
 from retracker.study.project.job import Job
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
 from retracker.study.project.points import (
@@ -47,8 +47,8 @@ class Work:
     span: range  # the frames to track and to save
     ruler: Ruler | None = None
     measuring: Measuring = Measuring()
-    detection: Detection | None = None  # of the detector that was applied last
-    exchanges: tuple[Exchange, ...] = ()  # of its animals, in the order in which they were made
+    awaited: tuple[int, ...] = ()  # the keys of the detector's points, if the next job is to apply it
+    exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
 
     def changed(self, **changes: Any) -> "Work":
         """A copy with other fields; an angle goes with any of its points."""
@@ -272,23 +272,19 @@ class Session:
         self._next_key = next(keys)
         return added
 
-    def add_detector(self, detector: Detector, *, look_alike: bool = False) -> None:
-        """Add its points, which are yet to be detected. The labels of their namesakes become keyframes."""
+    def await_detector(self, detector: Detector) -> None:
+        """Have the next job apply a detector, and add those of its points that are missing."""
         names = point_names(detector.names)
-        labels = {normalize("NFC", point.name): point.labels for point in self.points.values()}
         self.check_room(names)
-        tracks = [
-            (name, tuple(labels.get(normalize("NFC", name), ())), np.zeros(self.clip.num_frames, TRACK))
-            for name in names
-        ]
-        earlier = self.work.detection
-        sorts_labels = look_alike and (earlier.sorts_labels if earlier else not self.is_detected)
-        individuals, parts = zip(*detector.points, strict=True)
-        keys = self.add_tracks(tracks, Kind.DETECTED, individuals, parts)
-        detection = Detection(detector, keys, self.clip.path, sorts_labels=sorts_labels)
-        # Another detector may not mix the animals up in the same places.
-        repeats = earlier is not None and detection.repeats(earlier, self.work.span)
-        self.work = replace(self.work, detection=detection, exchanges=self.work.exchanges if repeats else ())
+        named = self._keys_by_name()
+        missing = [n for n, name in enumerate(names) if normalize("NFC", name) not in named]
+        tracks = [(names[n], (), np.zeros(self.clip.num_frames, TRACK)) for n in missing]
+        individuals = [detector.points[n][0] for n in missing]
+        parts = [detector.points[n][1] for n in missing]
+        self.add_tracks(tracks, Kind.DETECTED, individuals, parts)
+        named = self._keys_by_name()
+        self.work = replace(self.work, awaited=tuple(named[normalize("NFC", name)] for name in names))
+        self.touch(self.work.awaited)
 
     def amend(self, changed: Iterable[Point]) -> None:
         """Change points within the last edit: undoing that brings the former ones back."""
@@ -451,7 +447,7 @@ class Session:
         return self.points[key]
 
     def check_idle(self) -> None:
-        if self.job.active:
+        if self.job.holds_points:
             raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
 
 

@@ -22,7 +22,6 @@ class Summary(NamedTuple):
     has_tracks: bool = False
     detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
     result: str = ""  # the identity of the result that these came from
-    unfamiliar: str = ""  # how the video differs, if the detector was applied to it without the batch
     has_marks: bool = False  # exchanges, or wrong or hidden frames
     is_clicked: bool = False  # some points were tracked without a detector
 
@@ -60,7 +59,6 @@ def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]
         has_tracks=bool(kinds),
         detected=detected,
         result=result,
-        unfamiliar=work.detection.unfamiliar if work.detection else "",
         has_marks=bool(work.exchanges)
         or any(point.wrong or point.occluded for point in work.points.values()),
         is_clicked=Kind.TRACKED in kinds,
