@@ -9,13 +9,22 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Any, TypeVar
 from unicodedata import normalize
+from zipfile import ZipFile
 
 import numpy as np
 import torch
 from jaxtyping import Bool, Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
-from retracker.media.files import existing_file, open_npz, replacing, sample_of, seen_from, write_npz
+from retracker.media.files import (
+    archive_read,
+    existing_file,
+    open_npz,
+    replacing,
+    sample_of,
+    seen_from,
+    write_npz,
+)
 from retracker.media.labels.individuals import parts_of
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.media.tracked_images import image_arrays, read_images
@@ -49,11 +58,36 @@ def result_arrays(
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
-    arrays["video_bytes"] = num_bytes or (os.path.getsize(video) if os.path.isfile(video) else None)
-    arrays["video_sample"] = sample_of(Path(video)) if os.path.isfile(video) and not num_bytes else None
-    source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
-    arrays = {"version": VERSION, "video": video, "source": source, "reason": reason} | arrays
+    arrays = {
+        "version": VERSION,
+        **_video_arrays(Path(path).parent, video, num_bytes),
+        "reason": reason,
+    } | arrays
     return {name: array for name, array in arrays.items() if array is not None}
+
+
+def restate_video(path: Path, video: str) -> None:
+    """Let an .npz name its video's present file. All else in it stays as it is."""
+    arrays = {
+        f"{name}.npy": own for name, own in _video_arrays(path.parent, video).items() if own is not None
+    }
+    with replacing(path, durable=True) as partial, archive_read():
+        with ZipFile(path) as former, ZipFile(partial, "w") as archive:
+            for member in former.infolist():
+                if member.filename not in arrays:
+                    archive.writestr(member, former.read(member))
+            for name, array in arrays.items():
+                with archive.open(name, "w") as file:
+                    np.save(file, array)
+            archive.comment = former.comment
+
+
+def _video_arrays(folder: Path, video: str, num_bytes: int | None = None) -> dict[str, Any]:
+    source = seen_from(folder, video) if os.path.exists(video) or "*" in video else None
+    arrays = {"video": video, "source": source, "video_bytes": num_bytes}
+    if os.path.isfile(video) and not num_bytes:
+        arrays |= {"video_bytes": os.path.getsize(video), "video_sample": sample_of(Path(video))}
+    return arrays
 
 
 def write_tracks_csv(

@@ -46,6 +46,7 @@ COLOUR_TAGS = ("colorspace", "color_range", "color_primaries", "color_trc")  # o
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 RATE_PACKETS = 120  # that are read to find the usual step between frames
+COMPARED_PACKETS = 10
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 UNSPECIFIED = 2  # the code for none of the standards
 LARGEST_JPEG = 2**25  # bytes, of a frame
@@ -179,6 +180,13 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
         if stream.time_base is None or container.format.name == "avi":  # AVI stores only the order
             return len(packets) - skipped, None
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
+
+
+def has_packets_of_one_size(path: str | Path) -> bool:
+    """Tell whether its first frames take the same room, whatever they show, as uncompressed ones do."""
+    with _open(path) as (container, stream):
+        sizes = [packet.size for packet in islice(container.demux(stream), COMPARED_PACKETS) if packet.size]
+    return len(set(sizes)) < 2
 
 
 class _Packet(NamedTuple):

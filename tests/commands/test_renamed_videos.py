@@ -3,11 +3,13 @@
 import shutil
 from pathlib import Path
 
+import av
 import numpy as np
 import pytest
 
 from retracker import host, summarise
 from retracker.media.files import write_npz
+from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.video import read_video, write_video
 
 TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"
@@ -38,7 +40,12 @@ def notes(folder="study"):
 
 
 def files():
-    return {file.name: file.read_bytes() for file in Path("study/tracks").glob("[!.]*")}
+    """The contents of the results, but for the path in an .npz."""
+    paths = Path("study/tracks").glob("[!.]*")
+    return {
+        one.name: np.load(one)["tracks"].tobytes() if one.suffix == ".npz" else one.read_bytes()
+        for one in paths
+    }
 
 
 @pytest.fixture(autouse=True)
@@ -61,6 +68,48 @@ def test_results_that_know_only_the_size_of_their_video_follow_it():
         write_npz(file, **dict(np.load(file)) | {"video_sample": None})
     exchange()
     assert rows() == {"a.mp4": 6, "b.mp4": 4}
+
+
+def test_a_size_alone_gives_no_result_to_another_uncompressed_video(run):
+    def record(path, level):
+        with av.open(path, "w") as file:
+            stream = file.add_stream("rawvideo", rate=8, width=64, height=64, pix_fmt="gray")
+            for _ in range(3):
+                file.mux(
+                    stream.encode(av.VideoFrame.from_ndarray(np.full((64, 64), level, np.uint8), "gray"))
+                )
+
+    record("study/rat1.avi", 10)
+    assert run(TRACK) == 0
+    result = Path("study/tracks/rat1_tracks.npz")
+    write_npz(result, **dict(np.load(result)) | {"video_sample": None})
+    Path("study/rat1.avi").rename("archived.avi")
+    record("study/rat2.avi", 20)
+    assert rows() == FRAMES
+
+
+def test_a_renamed_result_names_its_present_video_and_still_gives_other_formats(run, capsys):
+    exchange()
+    run(TRACK)
+    assert tracked_video(Path("study/tracks/a_tracks.npz")).path == "../a.mp4"
+    capsys.readouterr()
+    assert (
+        run(TRACK.replace("npz,csv", "npz,deeplabcut")) == 0 and "visible in" not in capsys.readouterr().out
+    )
+
+
+def test_results_without_records_follow_their_videos_too(run):
+    shutil.rmtree("study/tracks/.retracker")
+    exchange()
+    run(TRACK)
+    assert [len(np.load(f"study/tracks/{name}_tracks.npz")["tracks"]) for name in "ab"] == [6, 4]
+
+
+def test_a_file_that_is_moved_out_of_the_way_is_named(run, capsys):
+    Path("study/tracks/c_tracks.csv").write_text("mine")
+    rename("a.mp4 c.mp4")
+    run(TRACK)
+    assert "c_tracks is kept as c_earlier1_tracks" in capsys.readouterr().out
 
 
 def test_measuring_renames_no_file():
@@ -104,7 +153,7 @@ def test_the_result_of_a_video_that_another_has_replaced_is_kept(run):
     assert files() == {name.replace("a_", "a_earlier1_").replace("b_", "a_"): before[name] for name in before}
 
 
-@pytest.mark.parametrize("num_moves", range(8))
+@pytest.mark.parametrize("num_moves", range(10))
 def test_renaming_that_is_killed_is_finished_by_the_next_run(run, monkeypatch, num_moves):
     before, replace, moves = files(), host.replace, []
 

@@ -76,6 +76,36 @@ def test_without_the_hidden_folder_the_review_stays(start, folder, reviewed):
         assert table(app)["csv"] == before
 
 
+@pytest.mark.usefixtures("reviewed")
+def test_without_the_hidden_folder_the_commands_know_a_reviewed_result_too(
+    folder, detector, tmp_path, capsys
+):
+    rmtree(folder / "tracks/.retracker")
+    copy = copytree(folder, tmp_path / "copy")
+    assert retracker.summarise(folder).notes[0].startswith("The tracks of bö/day 1.mp4 are outdated")
+    command(copy, detector)
+    assert capsys.readouterr().out.count("done before") == 1
+
+
+def test_a_result_is_not_made_again_from_another_videos_unreviewed_file(start, folder, reviewed):
+    copyfile(folder / "tracks/bö_day 1_tracks.npz", folder / "tracks/unreviewed/ann_day 1_tracks.npz")
+    rmtree(folder / "tracks/.retracker/edited")
+    with start(folder) as app:
+        assert [point["xy"][-1] for point in app.points(0)] == [point["xy"][-1] for point in reviewed]
+
+
+def test_a_projects_labels_do_not_go_to_the_video_that_has_got_their_name(start, tmp_path):
+    assert main(["example", str(project := tmp_path / "project")]) == 0
+    with start(project) as app:
+        app.ask(0, "PUT", "/measuring", smoothing=5)
+    for old, new in (("mouse3", "x"), ("mouse4", "mouse3"), ("x", "mouse4")):
+        (project / f"videos/{old}.mp4").rename(project / f"videos/{new}.mp4")
+    for smoothing in (7, 9):  # also once the project has the new names
+        with start(project) as app:
+            assert [video["num_labelled"] for video in app.videos()] == [5, 5, 0, 5]
+            app.ask(0, "PUT", "/measuring", smoothing=smoothing)
+
+
 def test_a_reviewed_result_that_is_copied_in_is_shown_and_stays(start, study, tmp_path):
     retracker.summarise(study)
     other = tmp_path / "other"

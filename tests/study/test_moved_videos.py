@@ -10,8 +10,9 @@ from retracker.study.videos.contents import KnownVideo, moved_videos
 
 
 @pytest.fixture
-def moves(tmp_path):
+def moves(tmp_path, monkeypatch):
     """Both arguments give each file's contents; a capital letter is known only by its size."""
+    monkeypatch.setattr("retracker.study.videos.contents.has_packets_of_one_size", lambda _: False)
 
     def write(files):
         for name, text in files.items():
@@ -43,7 +44,6 @@ CASES = {
     "sizes exchanged": ({"a": "X", "b": "YY"}, {"a": "yy", "b": "x"}, {"a": "b", "b": "a"}),
     "one size, two files": ({"a": "X"}, {"b": "y", "c": "x"}, {}),
     "one size, two results": ({"a": "X", "b": "Y"}, {"c": "y"}, {}),
-    "one size, and names": ({"1/a": "X", "1/b": "Y"}, {"2/b": "y", "2/a": "x"}, {"1/a": "2/a", "1/b": "2/b"}),
 }
 
 

@@ -14,8 +14,10 @@ from retracker.shell import say
 from retracker.study.batch import detecting
 from retracker.study.batch.options import TrackOptions
 from retracker.study.project.saved_study import SavedStudy, study_at
+from retracker.study.review.reviewed import restore_record
 from retracker.study.videos.following import planned_names
-from retracker.study.videos.result_files import Contents, ResultFiles
+from retracker.study.videos.result_files import Contents, ResultFiles, files_named
+from retracker.study.videos.result_folder import Result
 from retracker.types import VideoTracks
 
 
@@ -36,7 +38,12 @@ def for_study(args: TrackOptions) -> TrackOptions:
 def result_names(args: TrackOptions, videos: Sequence[str]) -> list[str]:
     """Plan the names of some videos' results. None replaces that of a video which the study has elsewhere."""
     study = study_of(args)
-    return planned_names(videos, args.out, study.videos() if study else (), args.inputs)
+    names = planned_names(videos, args.out, study.videos() if study else (), args.inputs)
+    for video, name in zip(videos, names, strict=True):
+        files = files_named(args.out, name, video)
+        if study and "npz" in files.existing() and "npz" not in files.written:
+            restore_record(study.about(Path(video)), Result.among(files))
+    return names
 
 
 def with_labels(detector: Detector, args: TrackOptions, source: FrameSource) -> Detector:

@@ -19,6 +19,7 @@ from retracker.study.project.sessions import MAX_SESSIONS
 from retracker.study.project.store import rename_points
 from retracker.study.project.workspace import Workspace
 from retracker.study.review.reviewed import restore_record
+from retracker.study.table.measuring import Measuring
 from retracker.study.videos.clips import ListedVideo
 from retracker.study.videos.following import follow_videos
 from retracker.study.videos.importing import contents_of, import_labels
@@ -72,8 +73,9 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
     for session in workspace.sessions:
-        if result := workspace.results.of(session.video.path):
-            restore_record(session.stored, result)
+        restore_record(session.stored, workspace.results.of(session.video.path))
+    if saved.exists() and contents.labelled:
+        _withhold_labels(workspace, saved)
     remarks += import_labels(source, contents, sessions, workspace.scheme)
     workspace.refresh(sessions.values())
     remarks += _load_first(workspace)
@@ -160,6 +162,17 @@ def _open_study(workspace: Workspace, project: Project) -> list[str]:
             workspace.store.take(session, video)
             workspace.summary(session)  # damage shows here, and not in the list
     return missing
+
+
+def _withhold_labels(workspace: Workspace, saved: Path) -> None:
+    """Another program's labels go by name, so a video that has got another's name must not import them."""
+    videos = Project(saved, str(saved)).videos()
+    by_name = {one.video.name: one for one in workspace.sessions if not one.is_used}
+    for video in videos:
+        successor = by_name.get(video.about["film"]["name"])
+        if successor and not video.is_of(successor.video.path) and any(workspace.keys_of(video)):
+            with suppress(UserError):  # only a video of which nothing is saved imports labels
+                workspace.store.set_setup(successor, None, Measuring())
 
 
 def _list_by_path(workspace: Workspace, video: Project) -> Session | None:

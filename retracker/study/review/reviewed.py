@@ -79,18 +79,15 @@ def were_removed(about: About | None, result: Result) -> bool:
     return about.get("result") == result.identity or (result.is_recorded and not result.contents.run)
 
 
-def restore_record(about: About | None, result: Result) -> None:
-    """Give a reviewed result its lost record, so that it counts as the run that the project names."""
-    if (
-        about is None
-        or result.is_recorded
-        or result.review is None
-        or result.review.edits != edits_hash(about)
-    ):
-        return
-    origin, run, _ = (about.get("result") or "  ").split(" ")  # of ``Result.identity``
-    contents = replace(result.contents, run=run, uncorrected_run="" if origin == run else origin)
+def restore_record(about: About | None, result: Result | None) -> bool:
+    """Give a reviewed result its lost record, by the run that the project names. Return whether it did."""
+    if about is None or result is None or result.is_recorded:
+        return False
+    if result.review is None or result.review.edits != edits_hash(about):
+        return False
+    contents = result.as_run(about.get("result", ""))
     files_named(result.path.parent, result.name, result.video.place).record("npz", contents)
+    return True
 
 
 class ResultWriter(NamedTuple):
@@ -202,9 +199,8 @@ def _replace(files: ResultFiles, tracks: TrackResult, review: Review, result: Re
     """Write the reviewed file, after keeping the one that it replaces unless that is an earlier review."""
     path = files.path("npz")
     arrays = result_arrays(path, tracks, files.request.video)
-    if (
-        result is not None and result.contents.run and result.video.sample
-    ):  # the video may be gone or replaced
+    # The tracks of a run stay those of its video, also if that file is gone or was replaced.
+    if result is not None and result.contents.run and result.video.sample:
         arrays |= {"video_bytes": result.video.num_bytes, "video_sample": result.video.sample}
     if path.is_file() and files.review() is None:
         _keep(files)

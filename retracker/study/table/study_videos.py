@@ -16,7 +16,7 @@ from retracker.study.project.saved_study import (
     results_folder,
     study_at,
 )
-from retracker.study.review.reviewed import were_removed
+from retracker.study.review.reviewed import restore_record, were_removed
 from retracker.study.table.other_results import OtherResults
 from retracker.study.videos.importing import contents_of
 from retracker.study.videos.listing import UNUSED, Summary
@@ -83,6 +83,9 @@ def study_videos(folder: Path) -> list[StudyVideo]:
 def _reviewed(names: dict[Path, str], results: Results, study: SavedStudy | None) -> list[StudyVideo]:
     failures = {}
     for video in names:
+        result = results.of(video)
+        if study and result and not result.is_recorded and restore_record(study.about(video), result):
+            results.forget(result.name)
         try:
             if study and study.is_behind(video, results.of(video)):
                 name = result_name(video, results, names)

@@ -2,14 +2,15 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from contextlib import suppress
-from itertools import product
+from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from retracker.media.files import sample_of
 from retracker.media.series import natural_order
+from retracker.media.video import has_packets_of_one_size
 
 Key = TypeVar("Key")
 
@@ -20,6 +21,10 @@ class KnownVideo(NamedTuple):
     place: str  # its real path when it was last seen; empty if that is not known
     num_bytes: int | None = None  # None: it is no file, or the result is too old to say
     sample: str = ""  # results of release 0.7.0 and downloads have only the size
+
+    def contradicts(self, other: "KnownVideo") -> bool:
+        pairs = (self.num_bytes, other.num_bytes), (self.sample, other.sample)
+        return any(own and theirs and own != theirs for own, theirs in pairs)
 
     def has_other_size(self, file: str | Path) -> bool:
         return self.num_bytes is not None and _size_of(file) not in (None, self.num_bytes)
@@ -35,42 +40,70 @@ def moved_videos(known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -> dic
     A video that is still at its place keeps what is known of it, so a copy gets nothing. Each video is
     given out once: of equal entries, to the first.
     """
-    by_size: dict[int | None, dict[str, Path]] = defaultdict(dict)
+    paths: dict[str, Path] = {}  # by their places
     for video in videos:
-        by_size[_size_of(video)].setdefault(os.path.realpath(video), video)
+        paths.setdefault(os.path.realpath(video), video)
+    by_size = _grouped(paths, _size_of)
+    keys: dict[KnownVideo, Key] = {}
+    for key, one in known.items():
+        if one.num_bytes is not None:
+            keys.setdefault(one, key)
 
-    def has_stayed(one: KnownVideo) -> bool:
-        """Most videos differ in their size, and reading them all would keep the first page waiting."""
-        has_rivals = any(place != one.place for place in by_size[one.num_bytes])
-        return _size_of(one.place) == one.num_bytes and not (has_rivals and one.has_other_contents(one.place))
-
-    keys = {one: key for key, one in reversed(list(known.items())) if one.num_bytes is not None}
-    taken = {one.place for one in keys if has_stayed(one)}
-    lost = [one for one in keys if one.place not in taken or not has_stayed(one)]
+    stayed = {one for one in keys if _has_stayed(one, by_size[one.num_bytes])}
+    lost = [one for one in keys if one not in stayed]
     lost.sort(key=lambda one: [natural_order(Path(part)) for part in Path(one.place).parts])
     sizes = {one.num_bytes for one in lost}
     present = [KnownVideo(place, size, _sample_of(place)) for size in sizes for place in by_size[size]]
-
-    moved: dict[Key, Path] = {}
-    for by_sample, by_name in product((True, False), repeat=2):  # the surest evidence first
-        waiting = (one for one in lost if keys[one] not in moved and bool(one.sample) == by_sample)
-        files = _grouped(present, by_sample=by_sample, by_name=by_name)
-        for traits, alike in _grouped(waiting, by_sample=by_sample, by_name=by_name).items():
-            # Uncompressed recordings of one length have the same size.
-            is_certain = by_sample or len(alike) == len(files[traits]) == 1
-            free = [file for file in files[traits] if is_certain and file.place not in taken]
-            for one, file in zip(alike, free, strict=False):
-                moved[keys[one]] = by_size[file.num_bytes][file.place]
-                taken.add(file.place)
-    return moved
+    taken = {one.place for one in stayed}
+    pairs = _pairs_by_sample([one for one in lost if one.sample], present, taken)
+    pairs |= _pairs_by_size([one for one in lost if not one.sample], present, taken | set(pairs.values()))
+    return {keys[one]: paths[place] for one, place in pairs.items()}
 
 
-def _grouped(
-    videos: Iterable[KnownVideo], *, by_sample: bool, by_name: bool
-) -> dict[tuple, list[KnownVideo]]:
+def _has_stayed(one: KnownVideo, of_its_size: list[str]) -> bool:
+    """Most videos differ in their size, and reading them all would keep the first page waiting."""
+    has_rivals = any(place != one.place for place in of_its_size)
+    return _size_of(one.place) == one.num_bytes and not (has_rivals and one.has_other_contents(one.place))
+
+
+def _pairs_by_sample(
+    lost: list[KnownVideo], present: list[KnownVideo], taken: set[str]
+) -> dict[KnownVideo, str]:
+    """Identical videos go to their namesakes first, and then in their order."""
+    pairs: dict[KnownVideo, str] = {}
+    for traits in (_contents_and_name, _contents):
+        used = taken | set(pairs.values())
+        free = _grouped((file for file in present if file.place not in used), traits)
+        for shared, alike in _grouped((one for one in lost if one not in pairs), traits).items():
+            pairs |= {one: file.place for one, file in zip(alike, free[shared], strict=False)}
+    return pairs
+
+
+def _pairs_by_size(
+    lost: list[KnownVideo], present: list[KnownVideo], taken: set[str]
+) -> dict[KnownVideo, str]:
+    """A size counts if nothing else has it, and if it depends on what a video shows."""
+    files = _grouped(present, attrgetter("num_bytes"))
+    pairs: dict[KnownVideo, str] = {}
+    for size, alike in _grouped(lost, attrgetter("num_bytes")).items():
+        if len(alike) == len(files[size]) == 1 and (place := files[size][0].place) not in taken:
+            with suppress(OSError, ValueError):
+                pairs |= {} if has_packets_of_one_size(place) else {alike[0]: place}
+    return pairs
+
+
+def _contents(video: KnownVideo) -> tuple:
+    return video.num_bytes, video.sample
+
+
+def _contents_and_name(video: KnownVideo) -> tuple:
+    return *_contents(video), Path(video.place).name
+
+
+def _grouped(items: Iterable[Key], traits: Callable[[Key], Hashable]) -> dict[Hashable, list[Key]]:
     groups = defaultdict(list)
-    for one in videos:
-        groups[one.num_bytes, by_sample and one.sample, by_name and Path(one.place).name].append(one)
+    for item in items:
+        groups[traits(item)].append(item)
     return groups
 
 

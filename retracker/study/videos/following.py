@@ -18,15 +18,16 @@ from retracker.study.videos.output_names import (
     owner_of,
     possible_names,
     record_of,
+    stored_name,
 )
 from retracker.study.videos.result_files import ResultFiles, files_named, only_writer
 
 ENDING = "_tracks.npz"
 ALL_NAMES = "."  # a lock that is no result's
-WAITING = "{}_renaming"  # the name of a result that makes way for another, until it gets its own
+WAITING = "_renaming"  # ends the name of a result that makes way for another, until it gets its own
 
 
-def result_names(out: Path) -> list[str]:
+def names_of_results(out: Path) -> list[str]:
     """List the results that have an .npz, without the earlier ones that were moved aside."""
     files = [file for file in out.glob(f"[!.]*{ENDING}") if not is_earlier(file)]
     return [file.name.removesuffix(ENDING) for file in files]
@@ -61,7 +62,7 @@ def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
 
     It is looked for among these videos, and then in the folder that it was in.
     """
-    files = {name: out / f"{name}{ENDING}" for name in result_names(out)}
+    files = {name: out / f"{name}{ENDING}" for name in names_of_results(out)}
     latest_first = sorted(files, key=lambda name: _time_of(files[name]), reverse=True)
     known = {name: known_video(files[name]) for name in latest_first}
     candidates = list(videos)
@@ -74,35 +75,50 @@ def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
 def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> str:
     """Name the results of moved videos after them, and return a remark on that, if there were any.
 
-    Only what a record lists is renamed, and none of the ``inputs``. A result that is in use or cannot be
-    written keeps its name, and ``moved_results`` goes on finding its video.
+    The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
+    ``moved_results`` goes on finding its video.
     """
     if not moved_results(out, videos):
         return ""
-    present: dict[str, str] = {}  # by their former names
     with suppress(OSError), only_writer(out, ALL_NAMES):  # the jobs of a cluster start together
         moved = moved_results(out, videos)
-        followers = {name: video for name, video in moved.items() if _may_follow(out, name, inputs)}
-        names = _new_names(out, followers, moved, videos)
-        wanted = {folded(new) for name, new in names.items() if new != name}
-        present = {name: name for name in followers}
-        for name in followers:
-            if folded(name) in wanted and _rename(out, name, WAITING.format(name), str(owner_of(out, name))):
-                present[name] = WAITING.format(name)
-        for name, video in followers.items():
-            is_free = names[name] == name or folded(names[name]) not in map(folded, present.values())
-            if is_free and _rename(out, present[name], names[name], str(video)):
-                present[name] = names[name]
-    changes = listed(
-        f"{former}_tracks to {name}_tracks" for former, name in present.items() if former != name
-    )
-    return changes and f"renamed results after their videos: {changes}"
+        followers = {name: video for name, video in moved.items() if _may_follow(out, name, video, inputs)}
+        return _rename_all(out, followers, _new_names(out, followers, moved, videos))
+    return ""
 
 
-def _may_follow(out: Path, name: str, inputs: Collection[Path]) -> bool:
+def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> str:
+    """A result whose name another one gets waits under a third, as two may exchange theirs."""
+    wanted = {folded(new) for name, new in names.items() if new != name}
+    present = {name: name for name in videos}
+    for name in videos:
+        with suppress(OSError):
+            if folded(name) in wanted:
+                _rename(out, name, name + WAITING)
+                present[name] = name + WAITING
+
+    occupied = set(map(folded, present.values()))
+    changes, kept = [], []
+    for name, video in videos.items():
+        with suppress(OSError):
+            if names[name] == name or folded(names[name]) not in occupied:
+                earlier = _rename(out, present[name], names[name], video)
+                changes += [f"{name}_tracks to {names[name]}_tracks"] if names[name] != name else []
+                kept += [f"; the earlier {names[name]}_tracks is kept as {earlier}_tracks"] if earlier else []
+    return f"renamed results after their videos: {listed(changes)}{''.join(kept)}" if changes else ""
+
+
+def _may_follow(out: Path, name: str, video: Path, inputs: Collection[Path]) -> bool:
+    """A file without a record may be the user's own, unless it is named after the video that it states."""
     files = files_named(out, name)
-    own = {os.path.realpath(files.path(kind)) for kind in files.written}
-    return "npz" in files.written and own.isdisjoint(map(os.path.realpath, inputs))
+    places = {os.path.realpath(files.path(kind)) for kind in files.existing()}
+    if not places.isdisjoint(map(os.path.realpath, inputs)):
+        return False
+    if "npz" in files.written:
+        return True
+    owner = owner_of(out, name)
+    fitting = [*possible_names(owner), *possible_names(str(video))] if owner else []
+    return name.removesuffix(WAITING) in fitting
 
 
 def _new_names(
@@ -117,20 +133,28 @@ def _new_names(
     return dict(zip(followers, output_names(list(map(str, everyone)), out, owners), strict=False))
 
 
-def _rename(out: Path, name: str, new_name: str, video: str) -> bool:
-    """Make a result that of a video, under a name. Return whether that has worked."""
-    with suppress(OSError), ExitStack() as locks:
+def _rename(out: Path, name: str, new_name: str, video: Path | None = None) -> str:
+    """Give a result another name, and perhaps another video. Raises OSError if it is in use.
+
+    Return the name that files have got which were in the way, if any were.
+    """
+    with ExitStack() as locks:
         for own in dict.fromkeys(map(folded, (name, new_name))):
             locks.enter_context(lock_file(out / HIDDEN / f"{own}.lock"))
             locks.enter_context(only_writer(out, own))
-        files, there = files_named(out, name), files_named(out, new_name)
+        owner = str(owner_of(out, name))
+        files, there = files_named(out, name, owner), files_named(out, new_name)
+        files.tracked_as = files.tracked_as or stored_name(out, owner)
         kinds = _kinds_of(files)
         # Such as the result of a recording that this video has replaced; not half of an interrupted move.
-        if new_name != name and not set(kinds).isdisjoint(there.existing()):
-            there.move_to(there.earlier_name(), _kinds_of(there))
-        files_named(out, new_name, video).take_over(files, kinds)
-        return True
-    return False
+        is_in_the_way = new_name != name and not set(kinds).isdisjoint(there.existing())
+        earlier = there.earlier_name() if is_in_the_way else ""
+        if is_in_the_way:
+            there.move_to(earlier, _kinds_of(there))
+        if video is not None:
+            files.restate(video)
+        files_named(out, new_name, str(video or owner)).take_over(files, kinds)
+    return earlier
 
 
 def _kinds_of(files: ResultFiles) -> list[str]:

@@ -16,7 +16,16 @@ from pathlib import Path
 from typing import Any
 
 from retracker import host
-from retracker.media.files import fingerprint, flush, lock_file, open_npz, remove_partial_files, replacing
+from retracker.media.files import (
+    BROKEN_ARCHIVE,
+    fingerprint,
+    flush,
+    lock_file,
+    open_npz,
+    remove_partial_files,
+    replacing,
+)
+from retracker.media.track_files import restate_video
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.media.tracked_images import INDEX_ENDING
 from retracker.shell import Stop, say
@@ -244,6 +253,17 @@ class ResultFiles:
         self._write_record()
         if other.name != self.name:
             other.move_to(self.name, kinds)
+
+    def restate(self, video: Path) -> None:
+        """Write a video's present path into the .npz, for whoever is given only that. Raises OSError."""
+        path, written = self.path("npz"), self.written.get("npz")
+        is_unchanged = self.is_unchanged("npz")
+        self._write_record()  # with the former place, or the result would seem to have followed already
+        with suppress(ValueError, *BROKEN_ARCHIVE):  # its reader names the damage
+            restate_video(path, str(video))
+        if written is not None and is_unchanged:
+            self.written["npz"] = replace(written, fingerprint=fingerprint([path]))
+            self._write_record()
 
     def move_to(self, name: str, kinds: Collection[str]) -> None:
         """Rename some files, and drop the record. The .npz goes last, so that the move is begun again."""

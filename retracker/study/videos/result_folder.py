@@ -6,6 +6,7 @@ import time
 import zlib
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from hashlib import sha256
 from pathlib import Path
@@ -20,7 +21,7 @@ from retracker.media.files import HASHED_BYTES, fingerprint, open_npz, sample_of
 from retracker.media.folders import is_video
 from retracker.media.track_files import read_point_names
 from retracker.study.videos.contents import KnownVideo
-from retracker.study.videos.following import ENDING, known_video, moved_results, result_names
+from retracker.study.videos.following import ENDING, known_video, moved_results, names_of_results
 from retracker.study.videos.output_names import HIDDEN, record_of, stored_name
 from retracker.study.videos.result_files import UNKNOWN_RUN, Contents, ResultFiles, files_named
 from retracker.study.videos.reviewed_files import Review, read_review, unreviewed_path
@@ -77,15 +78,21 @@ class Result(NamedTuple):
     def identity(self) -> str:
         return f"{self.origin} {self.contents.run} {self.contents.num_frames}"
 
+    def as_run(self, identity: str) -> Contents:
+        """Describe it as the result of the run that has this identity; of none, if that is empty."""
+        origin, _, rest = identity.partition(" ")
+        run = rest.partition(" ")[0]
+        return replace(self.contents, run=run, uncorrected_run="" if origin == run else origin)
+
     def repeats(self, identity: str) -> bool:
         """Whether it differs from the result of this identity at most by its keyframes."""
         return identity.startswith(f"{self.origin} ") and identity.endswith(f" {self.contents.num_frames}")
 
     @property
     def unreviewed(self) -> Path:
-        """The file with the detector's own tracks, or the reviewed one if that was deleted."""
+        """The file with the detector's own tracks, or the reviewed one if that is gone or another video's."""
         kept = unreviewed_path(self.path)
-        return kept if kept.is_file() else self.path
+        return kept if kept.is_file() and not known_video(kept).contradicts(self.video) else self.path
 
 
 class ResultFolder:
@@ -135,7 +142,7 @@ class ResultFolder:
 
             keys = [
                 (name, stamp_of(record_of(self.folder, name)), stamp_of(self.folder / f"{name}{ENDING}"))
-                for name in result_names(self.folder)
+                for name in names_of_results(self.folder)
             ]
             keys.sort(key=lambda key: key[2] or ())
             self._results = {
