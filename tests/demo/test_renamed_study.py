@@ -87,6 +87,15 @@ def test_without_the_hidden_folder_the_commands_know_a_reviewed_result_too(
     assert capsys.readouterr().out.count("done before") == 1
 
 
+def test_a_result_without_a_record_is_kept_as_the_unreviewed_one(start, folder):
+    rmtree(folder / "tracks/.retracker")
+    before = (folder / "tracks/ann_day 1_tracks.npz").read_bytes()
+    with start(folder) as app:
+        app.ask(0, "PUT", "/points/1/wrong", stretches=[[2, 4]])
+        assert table(app)["notes"] == []
+    assert (folder / "tracks/unreviewed/ann_day 1_tracks.npz").read_bytes() == before
+
+
 def test_a_result_is_not_made_again_from_another_videos_unreviewed_file(start, folder, reviewed):
     copyfile(folder / "tracks/bö_day 1_tracks.npz", folder / "tracks/unreviewed/ann_day 1_tracks.npz")
     rmtree(folder / "tracks/.retracker/edited")

@@ -202,6 +202,8 @@ def _replace(files: ResultFiles, tracks: TrackResult, review: Review, result: Re
     # The tracks of a run stay those of its video, also if that file is gone or was replaced.
     if result is not None and result.contents.run and result.video.sample:
         arrays |= {"video_bytes": result.video.num_bytes, "video_sample": result.video.sample}
+    if result is not None and result.contents.run and not result.is_recorded and result.review is None:
+        files.record("npz", result.contents)  # it is a detector's own tracks, and is kept as those are
     if path.is_file() and files.review() is None:
         _keep(files)
     remove_partial_files(path)

@@ -68,6 +68,7 @@ class Contents:
         samples = [*earlier.frames[:2], earlier.frames[-1]]
         return (
             bool(earlier.run)
+            and not earlier.run.startswith(UNKNOWN_RUN)
             and all(frame in self.frames for frame in samples)
             and self.num_points >= earlier.num_points
             and self.is_finished >= earlier.is_finished
