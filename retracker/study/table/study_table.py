@@ -11,10 +11,10 @@ from pathlib import Path
 from retracker.defaults import usual_defaults
 from retracker.media.files import replacing
 from retracker.media.folders import is_video
+from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
 from retracker.media.video import probe
 from retracker.progress import progress_bar, with_progress
-from retracker.results import read_tracks
 from retracker.study.project.points import Kind
 from retracker.study.table.setups import Setup, overridden, stored_setup
 from retracker.study.table.study_videos import StudyVideo, study_videos
@@ -201,7 +201,7 @@ def _read(name: str, video: Video, stated: Setup) -> Recording:
     if video.result is None or not video.is_finished:
         cause = "not tracked" if video.result is None else "tracked only in part"
         raise ValueError(video.failure or cause)
-    tracks = read_tracks(video.result)
+    tracks = video.tracks(MIN_CONFIDENCE)
     about = video.about
     setup = overridden(stored_setup(about, _pixel_aspect(video)), stated)
     span = range(about["frames"][0], about["frames"][1] + 1) if about.get("frames") else None

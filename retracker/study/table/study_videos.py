@@ -8,6 +8,7 @@ from typing import NamedTuple
 from retracker.media.folders import videos_below
 from retracker.media.labels.formats.project import project_file
 from retracker.media.series import natural_order
+from retracker.results import TrackResult, read_tracks
 from retracker.study.project.descriptions import About
 from retracker.study.project.saved_study import (
     SavedStudy,
@@ -34,6 +35,16 @@ class StudyVideo(NamedTuple):
     failure: str  # why it has no result, if that is known
     about: About  # what the project says of it; empty if nobody has worked on it
     is_outdated: bool = False
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another program has written its result."""
+        return self.result is not None and self.result.suffix != ".npz"
+
+    def tracks(self, min_confidence: float) -> TrackResult:  # noqa: ARG002
+        """Read its result. Another program's positions are hidden below this likelihood."""
+        assert self.result is not None
+        return read_tracks(self.result)
 
     @staticmethod
     def of(
