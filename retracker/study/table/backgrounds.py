@@ -1,0 +1,63 @@
+"""What a fixed camera shows when nothing is in the way: the median of a few frames."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import av
+import cv2
+import numpy as np
+from av.video.reformatter import VideoReformatter
+from jaxtyping import UInt8
+from torch import Tensor
+
+from retracker.media.resizing import Size, working_size
+from retracker.media.video import _open, _to_tensor, count_frames, iterate_frames, probe
+
+NUM_FRAMES = 9  # an animal or a hand vanishes unless it covers one place in most of them
+MIN_KEY_FRAMES = 5  # a median of fewer keeps too much of what moves
+MOMENTS = (np.arange(NUM_FRAMES) + 0.5) / NUM_FRAMES  # shares of the duration; hands come at its very ends
+SIDE = 640  # every background has the area of this square, so that one tolerance suits all videos
+
+
+@dataclass(frozen=True, kw_only=True)
+class Background:
+    """The still part of a video."""
+
+    image: UInt8[np.ndarray, "H W 3"]  # RGB, with square pixels
+    extent: complex  # the video's own width + i height, in square pixels
+
+
+def background_of(video: Path) -> Background:
+    """Raises ValueError or OSError if the video cannot be read."""
+    info = probe(video)
+    width = float(info.width * info.pixel_aspect)
+    size = working_size(info.height, round(width), SIDE)
+    frames = _key_frames(video, size)
+    if len(frames) < MIN_KEY_FRAMES:  # the video is short, or its format cannot seek
+        numbers = (MOMENTS * count_frames(video)).astype(int).tolist()
+        frames = [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
+    return Background(image=np.median(frames, axis=0).astype(np.uint8), extent=complex(width, info.height))
+
+
+def _key_frames(video: Path, size: Size) -> list[UInt8[np.ndarray, "H W 3"]]:
+    """The distinct key frames before the ``MOMENTS``.
+
+    Frames of given numbers would cost a pass through the whole file, and hundreds of other frames each.
+    """
+    colours = VideoReformatter()
+    frames = {}
+    with _open(video) as (container, stream):
+        times = (container.start_time or 0) + MOMENTS * (container.duration or 0)
+        for time in times / av.time_base / float(stream.time_base or 1):
+            with suppress(av.error.FFmpegError, StopIteration):  # the other frames may do
+                container.seek(int(time), stream=stream)
+                frame = next(container.decode(stream))
+                frames[frame.pts] = _resized(_to_tensor(frame, colours, video), size)
+    return list(frames.values())
+
+
+def _resized(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[np.ndarray, "h w 3"]:
+    height, width = size
+    interpolation = cv2.INTER_AREA if height < frame.shape[1] else cv2.INTER_CUBIC
+    return cv2.resize(frame.permute(1, 2, 0).numpy(), (width, height), interpolation=interpolation)
