@@ -1,43 +1,59 @@
 """Finding where a camera's setup lies in a video, by matching its background with that of the setup."""
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
 from threading import Lock
 
 import cv2
 import numpy as np
-from jaxtyping import Bool, Complex, Float, UInt8
+from jaxtyping import Complex, Float, UInt8
+from torch import nn
 
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
-from retracker.matching.matcher import PairMatcher
+from retracker.matching.matcher import match
 from retracker.media.files import existing_file, open_npz, sample_of, write_npz
 from retracker.media.video import probe
-from retracker.study.table.backgrounds import SIDE, Background, background_of
+from retracker.study.table.backgrounds import Background, background_of
+from retracker.study.table.edge_fit import Edges, as_xy, consensus, is_inside, trusted_placement
 from retracker.study.table.placements import UNMOVED, Placement
 
-CACHE_VERSION = 1  # raise it when backgrounds are made or matched in another way
+CACHE_VERSION = 2  # raise it when backgrounds are made or matched in another way
 KEPT_BACKGROUNDS = 8  # in memory, so that those of a study's setups are read only once
 
-# Lengths are in pixels of a background.
-CORNER_DISTANCE = 16  # so that a busy patch, such as a time stamp, has no more votes than its area
-CORNER_QUALITY = 1e-4  # relative to the strongest corner; weaker ones are noise
-INLIER_PX = 2.0
-STILL_PX = 1.0
-NEAR_SHARE = 0.25
-MIN_INLIERS = 20
-MIN_AGREEMENT = 0.5
+# Choosing points. Lengths are in pixels of a background.
+BLUR_PX = 1.5  # removes the grain of compression, and keeps thin lines
+MIN_GRADIENT = 1.0  # grey levels a pixel; rounding alone makes fainter edges
+CELL_PX = 20  # one point in each, so that a busy patch, such as a time stamp, has no more votes than its area
+
+# Matching them.
+MIN_CONFIDENCE = 0.5  # more likely right than wrong
+MAX_PASSES = 4  # one for the videos as they are, and the others for the camera, the arena and an overlay
+MIN_MOVING = 8.0  # clear edges that must agree on a further motion: twice as many as fit any similarity
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class BackgroundMatches:
-    """Places that two videos both show, in square pixels of each."""
+    """What two videos have in common, whatever the setup."""
 
-    start: Complex[np.ndarray, " M"]  # in the setup's picture
-    end: Complex[np.ndarray, " M"]  # in the other video
-    extents: Complex[np.ndarray, " 2"]  # width + i height of both
+    edges: Edges  # in pixels of the backgrounds
+    extents: Complex[np.ndarray, " 2"]  # width + i height of both backgrounds
+    scales: Float[np.ndarray, " 2"]  # a background's pixel, in square pixels of its video
+
+    def placement(self, near: Complex[np.ndarray, " K"]) -> Placement | None:
+        """Fit the matches around these places; both they and the result are in pixels of the videos."""
+        to_picture, to_video = (Placement(scale) for scale in self.scales.tolist())
+        heights = (self.extents.imag * self.scales).round().tolist()
+        exact = {
+            to_video.inverse().after(placement).after(to_picture): placement
+            for placement in (Placement(heights[1] / heights[0]), UNMOVED)
+        }
+        fit = trusted_placement(self.edges, to_picture.inverse()(near), self.extents, list(exact))
+        if fit is None:
+            return None
+        return exact.get(fit, to_video.after(fit).after(to_picture.inverse()))
 
 
 class Placer:
@@ -50,7 +66,7 @@ class Placer:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._known: dict[str, BackgroundMatches] = {}
-        self._matching = Lock()  # the matcher has state, and no pair should be matched twice
+        self._matching = Lock()  # one pair at a time, so that none is matched twice
         self._background = lru_cache(KEPT_BACKGROUNDS)(lambda video, _sample: background_of(video))
 
     def find(self, picture: Path, video: Path, near: Complex[np.ndarray, " K"]) -> Placement | None:
@@ -72,78 +88,87 @@ class Placer:
                 if name not in self._known:
                     first = self._background(picture, picture_sample)
                     second = self._background(video, video_sample)
-                    self._remember(name, match_backgrounds(self._matcher, first, second))
-        return fit_placement(self._known[name], near)
+                    self._remember(name, match_backgrounds(self._model, first, second))
+        return self._known[name].placement(near)
 
     @cached_property
     @usual_defaults()
-    def _matcher(self) -> PairMatcher:
-        return PairMatcher(load("tiny"), kept_images=0)
+    def _model(self) -> nn.Module:
+        return load("tiny")
 
     def _recall(self, name: str) -> bool:
         """Whether these matches are known, after looking for them in the folder."""
         if name not in self._known:
             with suppress(ValueError, OSError), open_npz(self._folder / name, "matches") as arrays:
-                self._known[name] = BackgroundMatches(**arrays)
+                edges = Edges(start=arrays["start"], gradient=arrays["gradient"], end=arrays["end"])
+                self._known[name] = BackgroundMatches(edges, arrays["extents"], arrays["scales"])
         return name in self._known
 
     def _remember(self, name: str, matches: BackgroundMatches) -> None:
         self._known[name] = matches
         with suppress(OSError):
-            write_npz(self._folder / name, **vars(matches))
+            write_npz(
+                self._folder / name, **vars(matches.edges), extents=matches.extents, scales=matches.scales
+            )
 
 
-def match_backgrounds(matcher: PairMatcher, first: Background, second: Background) -> BackgroundMatches:
-    """Find evenly spread corners of the first background in the second."""
-    matches = matcher.match(first.image, second.image, points=_corners(first.image), mutual=True)
-    return BackgroundMatches(
-        start=_places(matches.points_a.numpy(), first),
-        end=_places(matches.points_b.numpy(), second),
-        extents=np.array([first.extent, second.extent]),
-    )
+def match_backgrounds(model: nn.Module, first: Background, second: Background) -> BackgroundMatches:
+    """Find points on the edges of the first background in the second.
+
+    The matcher is surest of what has not moved. So each motion that its matches suggest is undone for a further
+    pass, and a point keeps its most confident match. A video that has not moved needs only one pass.
+    """
+    edges = _edges_of(first.image)
+    best = np.full(len(edges.start), MIN_CONFIDENCE)
+    is_explained = np.zeros(len(edges.start), bool)
+    motion = UNMOVED
+    for _ in range(MAX_PASSES):
+        end, confidence = _match(model, first, second, edges.start, motion)
+        edges = replace(edges, end=np.where(confidence > best, end, edges.end))
+        best = np.maximum(best, confidence)
+        is_explained |= edges.agree_with(motion)
+        moving = edges[edges.is_found & ~is_explained]
+        further = consensus(moving)
+        if further is None or moving.weight[moving.agree_with(further)].sum() < MIN_MOVING:
+            break
+        motion = further
+    extents = np.array([first.extent, second.extent])
+    return BackgroundMatches(edges, extents, np.array([first.scale, second.scale]))
 
 
-def _corners(image: UInt8[np.ndarray, "H W 3"]) -> Float[np.ndarray, "N 2"]:
-    grey = cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)
-    corners = cv2.goodFeaturesToTrack(grey, 0, CORNER_QUALITY, CORNER_DISTANCE, blockSize=7)
-    return np.zeros((0, 2)) if corners is None else corners[:, 0] + 0.5
+def _edges_of(image: UInt8[np.ndarray, "H W 3"]) -> Edges:
+    """The point of the steepest edge in each cell of a grid, as yet without a match."""
+    grey = cv2.GaussianBlur(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(float), (0, 0), BLUR_PX)
+    down, right = np.gradient(grey)
+    gradients = right + 1j * down
+    y, x = np.nonzero(abs(gradients) > MIN_GRADIENT)
+    order = np.argsort(-abs(gradients[y, x]), kind="stable")
+    cells = y // CELL_PX * image.shape[1] + x // CELL_PX
+    steepest = order[np.unique(cells[order], return_index=True)[1]]
+    y, x = y[steepest], x[steepest]
+    start = x + 0.5 + 1j * (y + 0.5)
+    return Edges(start=start, gradient=gradients[y, x], end=np.full_like(start, np.nan))
 
 
-def _places(xy: Float[np.ndarray, "M 2"], background: Background) -> Complex[np.ndarray, " M"]:
-    height, width = background.image.shape[:2]
-    x, y = xy.astype(float).T
-    return x / width * background.extent.real + 1j * y / height * background.extent.imag
+def _match(
+    model: nn.Module,
+    first: Background,
+    second: Background,
+    start: Complex[np.ndarray, " N"],
+    motion: Placement,
+) -> tuple[Complex[np.ndarray, " N"], Float[np.ndarray, " N"]]:
+    """Where places lie in the second background, and how confidently, if this motion is undone first."""
+    image = second.image
+    if motion != UNMOVED:
+        factor = motion.factor
+        shift = motion(0.5 + 0.5j) - (0.5 + 0.5j)  # OpenCV's origin is the centre of the first pixel
+        matrix = np.array([[factor.real, -factor.imag, shift.real], [factor.imag, factor.real, shift.imag]])
+        flags = cv2.INTER_CUBIC | cv2.WARP_INVERSE_MAP
+        image = cv2.warpAffine(image, matrix, first.image.shape[1::-1], None, flags, cv2.BORDER_REPLICATE)
+    matches = match(model, first.image, image, as_xy(start), match_threshold=0, rectify=motion == UNMOVED)
 
-
-def fit_placement(matches: BackgroundMatches, near: Complex[np.ndarray, " K"]) -> Placement | None:
-    """The similarity on which the matches around ``near`` agree; None if they do not."""
-    if len(matches.start) < MIN_INLIERS:
-        return None
-    picture, video = matches.extents
-    pixel = (video.real * video.imag) ** 0.5 / SIDE
-    is_near = _is_near(matches.start, near)
-    start, end = matches.start[is_near], matches.end[is_near]
-    matrix, _ = cv2.estimateAffinePartial2D(_xy(start), _xy(end), ransacReprojThreshold=INLIER_PX * pixel)
-    if matrix is None:
-        return None
-    placement = Placement(complex(*matrix[:, 0]), complex(*matrix[:, 2]))
-    agrees = abs(placement(start) - end) < INLIER_PX * pixel
-    if agrees.sum() < MIN_INLIERS or agrees.mean() < MIN_AGREEMENT:
-        return None
-    places = np.concatenate([near, start[agrees]])
-    for still in (UNMOVED, Placement(float(video.imag / picture.imag))):
-        if abs(placement(places) - still(places)).max() < STILL_PX * pixel:
-            return still
-    return placement
-
-
-def _is_near(places: Complex[np.ndarray, " M"], near: Complex[np.ndarray, " K"]) -> Bool[np.ndarray, " M"]:
-    if not len(near):
-        return np.ones(len(places), bool)
-    hull = cv2.convexHull(_xy(near))
-    distance = np.array([-cv2.pointPolygonTest(hull, xy, measureDist=True) for xy in _xy(places).tolist()])
-    return distance <= max(0, np.quantile(distance, NEAR_SHARE))
-
-
-def _xy(places: Complex[np.ndarray, " M"]) -> Float[np.ndarray, "M 2"]:
-    return np.stack([places.real, places.imag], axis=-1).astype(np.float32)
+    end = np.zeros_like(start)
+    end[matches.index.numpy()] = motion(matches.points_b.numpy() @ np.array([1, 1j]))
+    confidence = np.zeros(len(start))
+    confidence[matches.index.numpy()] = matches.confidence.numpy()
+    return end, confidence * is_inside(end, second.extent)
