@@ -1,7 +1,8 @@
 """Fitting a placement to matched edges, and judging whether it can be trusted.
 
-Arenas have long edges and few corners. A match slides along its edge, so only its error across the edge counts
-("point to line", as in ICP), which OpenCV's estimators do not offer. Lengths are in pixels of a background.
+Arenas have long edges and few corners. A match slides along its edge, so only its error across the edge
+counts ("point to line", as in ICP), which OpenCV's estimators do not offer. Lengths are in pixels of a
+background.
 """
 
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ NUM_REFITS = 5  # of reweighted least squares, which has settled by then
 
 # Judging. Edges are counted by their weights.
 NUM_NEAR = 120  # the nearest edges that are heard at least: thrice those of an animal that rests in a zone
+MIN_KEPT = 0.9  # of the votes near the setup; noise costs the whole picture's fit fewer, and a push more
 MIN_FOUND = 0.4  # share of the edges in view; another arena shares less, and other bedding leaves more
 MIN_AGREEING = 0.5  # share of the matches near the setup: the majority
 MAX_TURN_DEG = 22.5  # beyond it, a maze of eight arms fits as well when it is turned the other way
@@ -49,6 +51,10 @@ class Edges:
         return np.minimum(abs(self.gradient) / CLEAR_GRADIENT, 1) ** 2
 
     @property
+    def votes(self) -> float:
+        return float(self.weight.sum())
+
+    @property
     def normal(self) -> Complex[np.ndarray, " N"]:
         return self.gradient / abs(self.gradient)
 
@@ -60,6 +66,9 @@ class Edges:
 
     def agree_with(self, placement: Placement) -> Bool[np.ndarray, " N"]:
         return self.across(placement, self.end) < INLIER_PX
+
+    def votes_for(self, placement: Placement) -> float:
+        return self[self.agree_with(placement)].votes
 
 
 def trusted_placement(
@@ -73,18 +82,25 @@ def trusted_placement(
     ``extents`` are width + i height of both backgrounds. If the edges cannot tell the fit from one of the
     ``unmoved`` placements, that one is returned.
     """
-    matches = _nearest(edges[edges.is_found], near)
+    matches = edges[edges.is_found]
+    nearby = _nearest(matches, near)
     placement = consensus(matches)
-    if placement is None or abs(placement.turn_deg) > MAX_TURN_DEG:
+    local = consensus(nearby)
+    if placement is None or local is None:
         return None
+
+    # The whole picture fits more precisely, and alike for all zones. But the arena may have been pushed.
+    if nearby.votes_for(placement) < MIN_KEPT * nearby.votes_for(local):
+        placement = local
+        matches = nearby
 
     in_view = edges[is_inside(placement(edges.start), extents[1])]
-    if in_view.weight[in_view.is_found].sum() <= MIN_FOUND * in_view.weight.sum():
-        return None
-    inliers = matches[matches.agree_with(placement)]
-    if inliers.weight.sum() <= MIN_AGREEING * matches.weight.sum():
+    is_same_scene = in_view[in_view.is_found].votes > MIN_FOUND * in_view.votes
+    has_majority = nearby.votes_for(placement) > MIN_AGREEING * nearby.votes
+    if not (is_same_scene and has_majority and abs(placement.turn_deg) < MAX_TURN_DEG):
         return None
 
+    inliers = matches[matches.agree_with(placement)]
     for candidate in unmoved:
         if inliers.across(candidate, placement(inliers.start)).max() < STILL_PX:
             return candidate
@@ -111,7 +127,7 @@ def consensus(matches: Edges) -> Placement | None:
         return matches.weight * np.maximum(1 - error**2, 0) ** 2
 
     rng = np.random.default_rng(0)  # a video is placed alike in every table
-    chances = matches.weight / matches.weight.sum()
+    chances = matches.weight / matches.votes
     samples = rng.choice(len(chances), (NUM_SAMPLES, SAMPLE_SIZE), p=chances)
     solutions = (np.linalg.pinv(products[samples].sum(1)) @ moments[samples].sum(1)[..., None])[..., 0]
     solution = solutions[support(solutions).sum(1).argmax()]
@@ -144,8 +160,8 @@ def _nearest(matches: Edges, near: Complex[np.ndarray, " K"]) -> Edges:
 def _leverage(inliers: Edges, extent: complex) -> float:
     """The largest standard error at the picture's corners, if that of a clear edge is one pixel.
 
-    It is large if the edges are few, lie close together as on an animal, or leave a move open, as the rim of a
-    round pool leaves its turn.
+    It is large if the edges are few, lie close together as on an animal, or leave a move open, as the rim of
+    a round pool leaves its turn.
     """
     rows = _rows(inliers.start, inliers.normal)
     information = rows.T @ (inliers.weight[:, None] * rows)

@@ -115,8 +115,8 @@ class Placer:
 def match_backgrounds(model: nn.Module, first: Background, second: Background) -> BackgroundMatches:
     """Find points on the edges of the first background in the second.
 
-    The matcher is surest of what has not moved. So each motion that its matches suggest is undone for a further
-    pass, and a point keeps its most confident match. A video that has not moved needs only one pass.
+    The matcher is surest of what has not moved. So each motion that its matches suggest is undone for a
+    further pass, and a point keeps its most confident match. An unmoved video usually needs only one pass.
     """
     edges = _edges_of(first.image)
     best = np.full(len(edges.start), MIN_CONFIDENCE)
@@ -129,7 +129,7 @@ def match_backgrounds(model: nn.Module, first: Background, second: Background) -
         is_explained |= edges.agree_with(motion)
         moving = edges[edges.is_found & ~is_explained]
         further = consensus(moving)
-        if further is None or moving.weight[moving.agree_with(further)].sum() < MIN_MOVING:
+        if further is None or moving.votes_for(further) < MIN_MOVING:
             break
         motion = further
     extents = np.array([first.extent, second.extent])
