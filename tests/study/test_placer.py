@@ -1,9 +1,11 @@
 """Placing a setup in rendered videos of an arena."""
 
+import re
 import shutil
 from cmath import rect
 from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
+from io import BytesIO
 from math import radians
 
 import av
@@ -197,9 +199,22 @@ def test_a_renamed_video_is_placed_alike_from_the_cache(shared, picture, bumped,
     assert (placement, matched_pairs) == (shared.find(picture, bumped, redrawn), [])
 
 
-def test_a_damaged_cache_is_computed_again(shared, picture, bumped, tmp_path):
+def cut_off(path):
+    return path.read_bytes()[:500]
+
+
+def with_a_wrong_header(path):
+    """Stored without compression, so that one changed byte makes an array shorter."""
+    archive = BytesIO()
+    with np.load(path) as arrays:
+        np.savez(archive, **arrays)
+    return re.sub(rb"('shape': \()\d", rb"\1 ", archive.getvalue(), count=1)
+
+
+@pytest.mark.parametrize("damaged", [cut_off, with_a_wrong_header])
+def test_a_damaged_cache_is_computed_again(shared, picture, bumped, tmp_path, damaged):
     for path in (picture.parent / "cache").iterdir():
-        (tmp_path / path.name).write_bytes(path.read_bytes()[:500])
+        (tmp_path / path.name).write_bytes(damaged(path))
     assert Placer(tmp_path).find(picture, bumped, ARENA) == shared.find(picture, bumped, ARENA)
 
 

@@ -98,8 +98,11 @@ class Placer:
 
     def _recall(self, name: str) -> bool:
         """Whether these matches are known, after looking for them in the folder."""
-        if name not in self._known:
-            with suppress(ValueError, OSError), open_npz(self._folder / name, "matches") as arrays:
+        if name in self._known:
+            return True
+        with suppress(ValueError, OSError), open_npz(self._folder / name, "matches") as arrays:
+            # NumPy believes an array's header before it has come to the checksum.
+            if arrays.zip is not None and arrays.zip.testzip() is None:
                 edges = Edges(start=arrays["start"], gradient=arrays["gradient"], end=arrays["end"])
                 self._known[name] = BackgroundMatches(edges, arrays["extents"], arrays["scales"])
         return name in self._known
