@@ -6,6 +6,7 @@ import math
 import re
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain, islice, product
 from operator import itemgetter
@@ -300,6 +301,18 @@ class Sheet:
         except csv.Error as error:
             raise ValueError(f"{self.path}, line {self._start + reader.line_num}: {error}") from error
 
+    def numbers(self, places: Sequence[int]) -> Float64[np.ndarray, "L C"]:
+        """Some columns of all rows, as ``Row.number`` reads them, but fast enough for a long video.
+
+        Raises ValueError if the file ends within a row, whose last number may then lack digits.
+        """
+        values = array("d")
+        for row in self.rows():
+            if len(row.cells) < len(self.names) and not self._lines[row.line - 1].endswith(("\n", "\r")):
+                raise row.mistake(f"is cut off after {len(row.cells)} of {len(self.names)} cells")
+            values.fromlist(row.numbers(places))
+        return np.reshape(values, (-1, len(places)))
+
     def mistake(self, message: str) -> ValueError:
         return ValueError(f"{self.path}, line {self._start}: {message}")
 
@@ -320,6 +333,14 @@ class Row(NamedTuple):
         if number is None:
             raise self._expected("a number", place)
         return number
+
+    def numbers(self, places: Sequence[int]) -> list[float]:
+        """As ``number``, for several cells."""
+        cells = self.cells
+        if not self.sheet.has_decimal_commas:
+            with suppress(ValueError, IndexError):
+                return [float(cells[place] or "nan") for place in places]
+        return list(map(self.number, places))
 
     def frame(self, place: int, first: int = 0) -> float:
         """A frame's number from 0 on, in a table that calls the first frame ``first``."""

@@ -54,6 +54,26 @@ class LabelGrid(Iterable[Label]):
             provenance=cells[..., 3].astype(np.int8),
         )
 
+    @classmethod
+    def predicted(
+        cls,
+        roles: Sequence[tuple[str, str]],
+        video: StoredVideo,
+        frames: Sequence[int],
+        xy: Float[np.ndarray, "R N 2"],
+        confidence: Float[np.ndarray, "R N"],
+    ) -> "LabelGrid":
+        """A program's positions in one video. ``roles`` are the individual and the part of each column."""
+        return cls(
+            points=[Label(part, nan, nan, nan, individual) for individual, part in roles],
+            videos=[video] * len(frames),
+            frames=frames,
+            images=[""] * len(frames),
+            xy=xy,
+            confidence=confidence,
+            provenance=np.full(confidence.shape, PROVENANCES.index(Provenance.PREDICTED), np.int8),
+        )
+
     def are(self, provenance: Provenance) -> Bool[np.ndarray, "R N"]:
         return self.provenance == PROVENANCES.index(provenance)
 

@@ -62,7 +62,7 @@ DRAWN = re.compile(r".+(DLC|DeepCut|_superanimal)_.+_(labeled|full).*")  # a vid
 TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
-RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
+RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_.*[sS]huffle\d")  # how predictions are named after the video
 RANDOM_CROP = re.compile(r".+c\d+")  # DeepLabCut 2.2 names those of img042 img042c0, img042c1 and so on
 LIGHTNING_FRAME = re.compile(r"frame(\d+)")  # besides img042, as Lightning Pose's manual names a frame
 DATED = re.compile(r"^_[\d-]+(?=_)")  # how its users name the backups of their tables
@@ -347,30 +347,36 @@ def read_table(table: Path, video: LabelledVideo = NO_VIDEO) -> LabelFile:
     """All that one .h5 or .csv holds, whatever its project says. Raises ValueError if it is damaged."""
     if hdf5_names(table):
         return _table(_sheet_of_hdf(table), video)._replace(lines={})
+    return _table(sheet_of_csv(table), video)
+
+
+def sheet_of_csv(table: Path) -> Sheet:
     if (found := open_sheet(table, table_reader)) is None:
         raise ValueError(f"{table}: expected DeepLabCut's rows scorer, bodyparts and coords")
-    return _table(found[0], video)
+    return found[0]
 
 
 def _sheet_of_hdf(path: Path) -> Sheet:
     """The text that DeepLabCut would write beside it."""
     try:
         values, rows, columns = read_hdf(path)
-        text = io.StringIO(newline="")
-        csv.writer(text).writerows(
-            _lines(columns, zip(rows, values, strict=True), len(rows[0]) if rows else 1)
-        )
+        return sheet_of(path, columns, zip(rows, values, strict=True), len(rows[0]) if rows else 1)
     except DAMAGED as error:
         hint = "deeplabcut.analyze_videos writes it with save_as_csv=True"
         raise ValueError(
             f"{path}: expected DeepLabCut's .csv of the same name instead, or beside it ({hint})"
         ) from error
+
+
+def sheet_of(path: Path, columns: Sequence[tuple], rows: Iterable[tuple], width: int) -> Sheet:
+    text = io.StringIO(newline="")
+    csv.writer(text).writerows(_lines(columns, rows, width))
     return Sheet(path, io.StringIO(text.getvalue(), newline="").readlines(), ",", len(columns[0]))
 
 
 def _table(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
-    columns = _columns(sheet)
+    columns = columns_of(sheet)
     individuals = tuple(dict.fromkeys(individual for individual, _ in columns))
     first = next(sheet.rows(), None)
     if first is None or not _image_in(first):
@@ -396,7 +402,7 @@ def _on_empty_likelihoods(sheet: Sheet, labels: list[Label]) -> str:
     return ""
 
 
-def _columns(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
+def columns_of(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
     """For each individual and part, the places of its x, its y and perhaps its likelihood or visibility."""
     headings = {row[0].lower(): row + [""] * (len(sheet.header) - len(row)) for row in sheet.above if row}
     if "bodyparts" not in headings:

@@ -1,10 +1,12 @@
 """SLEAP: projects and packages (.slp), and the analysis files that it exports (.h5, .csv)."""
 
+import json
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
 from types import ModuleType
@@ -37,10 +39,12 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.stored_pixels import as_stored
 from retracker.media.labels.summaries import refuse_summary
+from retracker.media.pandas_hdf import MAX_CELLS
 from retracker.media.text_tables import Row, Sheet
 
 PACKAGE = "sleap_io", "sleap-io"
 RESULT = re.compile(r".*?\.\d{3}_(.+)\.analysis\.\w+$")  # how SLEAP names an export after the video
+AXES = ("frame", "track", "node", "xy")  # of an analysis file, as we arrange them
 UNNAMED = "video.mp4"  # sleap-io takes a video without a name for one that the file holds
 ONLY_TRACK = "animal"  # of predictions that have no individuals
 # sleap-io writes all videos of a project into one table, and by default names none.
@@ -167,7 +171,7 @@ def _provenance(x: float, y: float, *, is_predicted: bool) -> Provenance:
 
 def _frames(stored: Any) -> Iterator[tuple[Any, StoredVideo, str]]:
     """Yield each labelled frame with its video, and with its image if the video is a list of those."""
-    videos = {id(video): _video(video) for video in stored.videos}
+    videos = {id(video): stored_video(video) for video in stored.videos}
     for frame in stored.labeled_frames:
         video, images = videos[id(frame.video)]
         image = images[frame.frame_idx] if frame.frame_idx < len(images) else ""
@@ -216,7 +220,7 @@ def _labels(stored: Any, predicted: Any, *, is_analysis: bool) -> Iterator[Label
                 yield Label(node, t, x, y, individual, provenance, score, video, image, is_skipped=is_skipped)
 
 
-def _video(video: Any) -> tuple[StoredVideo, list[str]]:
+def stored_video(video: Any) -> tuple[StoredVideo, list[str]]:
     """The original, if a package holds its frames; and its files, if it is a list of images."""
     about = video.backend_metadata
     size = (int(about["shape"][1]), int(about["shape"][2])) if about.get("shape") else None
@@ -253,20 +257,32 @@ def _is_analysis_of_images(path: Path) -> bool:
 
 def _analysis_without_scores(path: Path) -> LabelFile:
     """The export of an early SLEAP, which sleap-io does not open."""
+    labels = read_analysis(path, _video_in_name(path))
+    individuals = tuple(dict.fromkeys(point.individual for point in labels.points if point.individual))
+    return LabelFile("SLEAP", labels, "which have no scores and all count as confident", individuals)
+
+
+def read_analysis(path: Path, video: StoredVideo) -> LabelGrid:
+    """The arrays of an analysis file (.h5). Raises one of ``DAMAGED`` if they cannot be read."""
     with h5py.File(path, "r") as file:
-        tracks = file["tracks"][()] + PIXEL_CENTRE  # individual, x and y, node, frame
+        stored = file["tracks"]
+        if stored.size > MAX_CELLS:
+            raise ValueError(f"its tracks of the shape {stored.shape} are too many")
+        is_transposed = file.attrs.get("transpose", default=True)
+        axes = ["track", "xy", "node", "frame"] if is_transposed else ["frame", "node", "xy", "track"]
+        axes = json.loads(stored.attrs["dims"]) if "dims" in stored.attrs else axes
+        xy = stored[()].transpose([axes.index(axis) for axis in AXES]) + PIXEL_CENTRE
+        scores = np.full(xy.shape[:3], nan)
+        if "point_scores" in file:
+            axes.remove("xy")
+            scores = file["point_scores"][()].transpose([axes.index(axis) for axis in AXES[:3]])
         nodes = [name.decode() for name in file["node_names"][()]]
-        names = [name.decode() for name in file.get("track_names", ())]
-    if tracks.ndim != 4 or tracks.shape[1:3] != (2, len(nodes)) or len(names) not in (0, len(tracks)):
-        raise ValueError(f"its tracks of the shape {tracks.shape} do not fit its names")
-    video = _video_in_name(path)
-    labels = (
-        Label(node, t, x, y, individual, Provenance.PREDICTED, video=video)
-        for t in range(tracks.shape[-1])
-        for individual, points in zip(names or [""] * len(tracks), tracks[..., t], strict=True)
-        for node, (x, y) in zip(nodes, points.T.tolist(), strict=True)
-    )
-    return LabelFile("SLEAP", labels, "which have no scores and all count as confident", tuple(names))
+        names = [name.decode() for name in file.get("track_names", ())] or [""] * xy.shape[1]
+    if xy.shape[1:] != (len(names), len(nodes), 2) or scores.shape != xy.shape[:3]:
+        raise ValueError(f"its tracks of the shape {xy.shape} do not fit its names")
+    roles = list(product(names, nodes))
+    shape = len(xy), len(roles)
+    return LabelGrid.predicted(roles, video, range(len(xy)), xy.reshape(*shape, 2), scores.reshape(shape))
 
 
 def _video_in_name(path: str | Path) -> StoredVideo:
@@ -276,12 +292,19 @@ def _video_in_name(path: str | Path) -> StoredVideo:
 
 def _table_of_instances(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """The analysis CSV: a row for each animal and frame."""
+    columns = node_columns(sheet)
+    return in_order(_table(sheet, lambda _: columns), video, str)
+
+
+def node_columns(sheet: Sheet) -> list[tuple[str, int, int, int | None]]:
+    """The name of each node in that table, and the places of its x, y and score."""
     if "inst1.track" in sheet.names:
         raise sheet.mistake("expected a row for each animal, got several in one; give the .slp file instead")
     nodes = [cell[:-2] for cell in sheet.header if cell.lower().endswith(".x")]
-    columns = [(node, sheet.place(f"{node}.x"), sheet.place(f"{node}.y")) for node in nodes]
-    file = _table(sheet, lambda _: [(*column, sheet.find(f"{column[0]}.score")) for column in columns])
-    return in_order(file, video, str)
+    return [
+        (node, sheet.place(f"{node}.x"), sheet.place(f"{node}.y"), sheet.find(f"{node}.score"))
+        for node in nodes
+    ]
 
 
 def _table_of_points(sheet: Sheet, video: LabelledVideo) -> LabelFile:
