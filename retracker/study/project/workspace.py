@@ -34,8 +34,9 @@ from retracker.study.review.publishing import Publisher
 from retracker.study.review.reviewed import Doubts, ResultWriter, doubts_of
 from retracker.study.review.tracks import detected_result
 from retracker.study.table.other_results import OtherResults
-from retracker.study.table.study_videos import StudyVideo
+from retracker.study.table.study_videos import StudyVideo, is_filmed, tracked_videos
 from retracker.study.videos.clips import ListedVideo, SessionClip, open_clip
+from retracker.study.videos.foreign_results import ForeignResults
 from retracker.study.videos.listing import Summary, summary_of
 from retracker.study.videos.output_names import numbered
 from retracker.study.videos.states import Results, State
@@ -199,12 +200,15 @@ class Workspace:
                 self.store.save(session)
         self.publisher.write_all()
         self.results.scan()
+        foreign = self._foreign_results()
         videos = {}
         for key, one in sessions.items():
             failure = self.publisher.failure_of(one)
             name, path = one.video.name, one.video.path
             video = StudyVideo.of(name, path, one.stored, self.summary(one), self.results, failure)
-            videos[key] = video._replace(failure=video.failure and (failure or self.failure_of(one)))
+            video = video._replace(failure=video.failure and (failure or self.failure_of(one)))
+            if is_filmed(path, self.results):
+                videos[key] = video.with_analysis(foreign.of(path))
         return videos
 
     def other_results(self) -> dict[str, str]:
@@ -212,7 +216,13 @@ class Workspace:
         is_of_folder = self.results.folder == self.home / TRACKS  # else it lies beside a file of SLEAP
         others = OtherResults(self.results, [one.video.path for one in self.sessions])
         files = others.below(self.home if is_of_folder else self.results.folder)
-        return {name: others.why_not_in_study(file) for name, file in files.items()}
+        causes = {name: others.why_not_in_study(file) for name, file in files.items()}
+        return causes | self._foreign_results().left_out(has_videos=True)
+
+    def _foreign_results(self) -> ForeignResults:
+        about = {one.video.path: one.stored for one in self.sessions}
+        videos = [video for video in about if is_filmed(video, self.results)]
+        return ForeignResults(self.home, videos, tracked_videos(about, self.results))
 
     def _writer(self) -> ResultWriter:
         return ResultWriter(self.results.folder, self.scheme, self.renamed, self.store)

@@ -1,5 +1,6 @@
 """The results below a folder that no video of its study has, and why they get no row."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -60,6 +61,21 @@ class OtherResults:
         # The path of a file that was copied in may lead to a namesake of its video.
         is_recorded = "npz" in files_named(file.parent, file.name.removesuffix(ENDING)).written
         return is_recorded or self._sizes[video.place] == video.num_bytes
+
+
+def videos_of(files: Iterable[Path], videos: Iterable[Path]) -> set[Path]:
+    """Find the videos that some .npz may be of. For one that is not among these, make up a path."""
+    by_place = {}
+    by_stem = defaultdict(list)
+    for video in videos:
+        by_place[str(video.resolve())] = video
+        by_stem[video.stem].append(video)
+    found = set()
+    for file in files:
+        stem = file.stem.removesuffix("_tracks")
+        own = by_place.get(known_video(file).place)
+        found.update([own] if own else by_stem.get(stem, [file.with_name(f"{stem}.mp4")]))
+    return found
 
 
 def _results_below(folder: Path) -> Iterator[Path]:

@@ -1,11 +1,13 @@
 """What a study's table is made of: each video with its result, and the results that belong to none."""
 
 import os
+from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
 from retracker.media.folders import videos_below
+from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
 from retracker.media.series import natural_order
 from retracker.results import TrackResult, read_tracks
@@ -18,7 +20,9 @@ from retracker.study.project.saved_study import (
     study_at,
 )
 from retracker.study.review.reviewed import restore_record, were_removed
-from retracker.study.table.other_results import OtherResults
+from retracker.study.table.other_results import OtherResults, videos_of
+from retracker.study.videos.analyses import Analysis
+from retracker.study.videos.foreign_results import ForeignResults
 from retracker.study.videos.importing import contents_of
 from retracker.study.videos.listing import UNUSED, Summary
 from retracker.study.videos.result_folder import ResultFolder
@@ -35,16 +39,30 @@ class StudyVideo(NamedTuple):
     failure: str  # why it has no result, if that is known
     about: About  # what the project says of it; empty if nobody has worked on it
     is_outdated: bool = False
+    analysis: Analysis | None = None  # if another program has written its result
 
     @property
     def is_foreign(self) -> bool:
         """Whether another program has written its result."""
-        return self.result is not None and self.result.suffix != ".npz"
+        return self.analysis is not None
 
-    def tracks(self, min_confidence: float) -> TrackResult:  # noqa: ARG002
+    def tracks(self, min_confidence: float) -> TrackResult:
         """Read its result. Another program's positions are hidden below this likelihood."""
         assert self.result is not None
+        if self.analysis is not None:
+            has_video = self.path != self.result and self.path.is_file()
+            return self.analysis.tracks(self.path if has_video else None, min_confidence)
         return read_tracks(self.result)
+
+    def with_analysis(self, analysis: Analysis | None) -> "StudyVideo":
+        """Give it another program's result, unless that would hide a failure of the user's own work."""
+        if analysis is None or (self.failure and self.about.get("points")):
+            return self
+        return self._replace(result=analysis.file, is_finished=True, failure="", analysis=analysis)
+
+    @staticmethod
+    def without_result(name: str, path: Path, failure: str = "") -> "StudyVideo":
+        return StudyVideo(name, path, None, is_finished=False, failure=failure, about={})
 
     @staticmethod
     def of(
@@ -77,18 +95,63 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     else:
         source, listed = folder, [] if out == folder else contents_of(folder).videos
     with closing(Results(out, "tiny", "cpu")) as results:
-        results.find_videos(listed or videos_below(folder))
+        present = listed or list(videos_below(folder))
+        results.find_videos(present)
         if study and study.has_detector:
             results.open_detector()
-        has_videos = bool(study and listed) or any(map(results.of, listed))
-        names = {video: name_in(source, video).as_posix() for video in listed}
+        names = {video: name_in(source, video).as_posix() for video in present if is_filmed(video, results)}
+        has_videos = bool(study and listed and names) or any(map(results.of, listed))
         videos = _reviewed(names if has_videos else _named_by_results(results, study), results, study)
+    loose = _loose_results(folder, videos, results, has_videos=has_videos)
 
+    # The results of other programs go to the videos that have none of ours.
+    tracked = tracked_videos({video.path: video.about or None for video in videos}, results)
+    tracked |= videos_of([one.result for one in loose if one.result], names)
+    root = source if source.is_dir() else source.parent
+    foreign = ForeignResults(root, [*names, *tracked], tracked)
+    if not has_videos and any(map(foreign.of, names)):
+        has_videos = True
+        videos = _among_all(videos, names, tracked)
+    videos = [video.with_analysis(foreign.of(video.path)) for video in videos]
+    for name, analysis in ({} if has_videos else foreign.without_video()).items():
+        videos.append(StudyVideo.without_result(name, analysis.file).with_analysis(analysis))
+    for name, cause in foreign.left_out(has_videos=has_videos).items():
+        loose.append(StudyVideo.without_result(name, root / name, cause))
+    return videos + loose
+
+
+def is_filmed(video: Path, results: ResultFolder) -> bool:
+    """Tell a recording from a copy into which DeepLabCut has drawn, unless somebody has tracked that."""
+    return not DRAWN.fullmatch(video.stem) or results.of(video) is not None
+
+
+def tracked_videos(videos: Mapping[Path, About | None], results: ResultFolder) -> set[Path]:
+    """Select the videos that have a result of ReTracker. Each comes with what the project says of it."""
+    own = {video: results.of(video) for video in videos}
+    return {video for video, result in own.items() if result and not were_removed(videos[video], result)}
+
+
+def _loose_results(
+    folder: Path, videos: list[StudyVideo], results: ResultFolder, *, has_videos: bool
+) -> list[StudyVideo]:
     others = OtherResults(results, [video.path for video in videos])
+    loose = []
     for name, file in others.below(folder).items():
         failure = others.why_not_in_study(file) if has_videos else others.why_no_animal(file)
-        videos.append(StudyVideo(name, file, None if failure else file, not failure, failure, {}))
-    return videos
+        loose.append(StudyVideo(name, file, None if failure else file, not failure, failure, {}))
+    return loose
+
+
+def _among_all(videos: list[StudyVideo], names: dict[Path, str], tracked: set[Path]) -> list[StudyVideo]:
+    """Add a folder's other videos to those that its results are of, but for those of results with a row."""
+    by_place = {video.path.resolve(): video for video in videos}
+    listed = []
+    for path, name in names.items():
+        if video := by_place.pop(path.resolve(), None):
+            listed.append(video._replace(name=name))
+        elif path not in tracked:
+            listed.append(StudyVideo.without_result(name, path))
+    return [*listed, *by_place.values()]
 
 
 def _reviewed(names: dict[Path, str], results: Results, study: SavedStudy | None) -> list[StudyVideo]:
