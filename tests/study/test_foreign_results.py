@@ -96,6 +96,13 @@ def test_the_tracks_have_our_pixel_centres_and_the_videos_rate_and_size(folder, 
     assert (tracks.fps, tracks.size) == (15, (64, 96))
 
 
+def test_a_table_that_a_german_spreadsheet_has_saved_is_read(folder):
+    write(folder / TABLE, {"": walk(1.5)})
+    text = (folder / TABLE).read_text(encoding="utf-8")
+    (folder / TABLE).write_text(text.replace(",", ";").replace(".", ","), encoding="cp1252")
+    assert tracks_in(folder).tracks[1, 0].tolist() == [20, 20.5]
+
+
 def test_an_early_slp_counts_from_the_corner_of_the_pixel(folder):
     write(folder / SLP, ONE)
     with h5py.File(folder / SLP, "a") as file:
@@ -226,6 +233,13 @@ def test_a_table_that_ends_within_a_row_is_refused(folder):
     write(folder / TABLE, ONE)
     (folder / TABLE).write_bytes((folder / TABLE).read_bytes()[:-22])
     with pytest.raises(ValueError, match="line 33: is cut off"):
+        summarise(folder)
+
+
+def test_a_row_of_totals_is_no_animal(folder):
+    rows = "track,frame_idx,nose.x,nose.y\nann,0,5,5\nann,1,6,5\nTotal,1,11,10\n"
+    (folder / "mouse1.analysis.csv").write_text(rows)
+    with pytest.raises(ValueError, match="line 4"):
         summarise(folder)
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
+from unicodedata import normalize
 
 import h5py
 import numpy as np
@@ -20,6 +21,7 @@ from retracker.media.labels.formats.sleap import (
 )
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.records import StoredVideo
+from retracker.media.labels.summaries import refuse_summary
 from retracker.media.text_tables import open_sheet
 from retracker.media.track_files import distinct
 
@@ -186,7 +188,8 @@ def _read_csv(path: Path) -> tuple[Instances, list[str], list[str]]:
     frame = sheet.place("frame_idx")
     animal = sheet.find("track")
     source = sheet.find("video_path", "video_idx")
-    rows = [(row.frame(frame), row.text(animal), row.text(source)) for row in sheet.rows()]
+    refuse_summary(path, ((row.line, row.text(animal)) for row in sheet.rows()))
+    rows = [(row.frame(frame), normalize("NFC", row.text(animal)), row.text(source)) for row in sheet.rows()]
     if len({video for _, _, video in rows}) > 1:
         raise ValueError(f"{path}: has rows of several videos; give the .slp instead")
     numbers = {name: n for n, name in enumerate(dict.fromkeys(track for _, track, _ in rows if track))}
