@@ -182,6 +182,24 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
 
 
+def key_frames(path: str | Path, shares: Iterable[float]) -> Iterator[UInt8[Tensor, "3 H W"]]:
+    """Yield the distinct key frames before some shares of a video's duration, as far as they can be found.
+
+    Frames of given numbers would cost a pass through the whole file, and hundreds of other frames each.
+    """
+    colours = VideoReformatter()
+    seen = set()
+    with _open(path) as (container, stream):
+        for share in shares:
+            time = (container.start_time or 0) + share * (container.duration or 0)
+            with suppress(av.error.FFmpegError, StopIteration):
+                container.seek(int(time / av.time_base / float(stream.time_base or 1)), stream=stream)
+                frame = next(container.decode(stream))
+                if frame.pts not in seen:
+                    seen.add(frame.pts)
+                    yield _to_tensor(frame, colours, path)
+
+
 def has_packets_of_one_size(path: str | Path) -> bool:
     """Tell whether its first frames take the same room, whatever they show, as uncompressed ones do."""
     with _open(path) as (container, stream):

@@ -13,6 +13,9 @@ import cv2
 import numpy as np
 import pytest
 
+from retracker.commands.example import NUM_FRAMES, SEEDS
+from retracker.data.arena.open_field import OpenField
+from retracker.media.video import write_video
 from retracker.study.table import backgrounds, placer
 from retracker.study.table.backgrounds import background_of
 from retracker.study.table.edge_fit import Edges, trusted_placement
@@ -154,6 +157,14 @@ def test_a_time_stamp_does_not_hide_a_bump(shared, tmp_path):
 def test_a_pushed_arena_is_not_outvoted_by_its_surroundings(shared, picture, tmp_path):
     video = still(tmp_path / "pushed.mp4", room(push=12))
     assert error_px(shared.find(picture, video, ARENA), Placement(shift=12)) < TOLERANCE_PX
+
+
+def test_the_tutorials_arena_has_not_moved_although_its_floor_is_new(shared, tmp_path):
+    fields = [OpenField(NUM_FRAMES, np.random.default_rng(seed)) for seed in SEEDS[:2]]
+    for n, field in enumerate(fields):
+        write_video(tmp_path / f"{n}.mp4", field.frames(), 25)
+    centre = np.array([75 + 75j, 213 + 75j, 213 + 213j, 75 + 213j])
+    assert shared.find(tmp_path / "0.mp4", tmp_path / "1.mp4", centre) == UNMOVED
 
 
 def test_another_arena_is_not_placed(shared, picture, tmp_path):

@@ -1,19 +1,16 @@
 """What a fixed camera shows when nothing is in the way: the median of a few frames."""
 
-from contextlib import suppress
 from dataclasses import dataclass
 from math import remainder
 from pathlib import Path
 
-import av
 import cv2
 import numpy as np
-from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.media.resizing import Size
-from retracker.media.video import _open, _to_tensor, count_frames, iterate_frames, probe
+from retracker.media.video import count_frames, iterate_frames, key_frames, probe
 
 NUM_FRAMES = 9  # an animal or a hand vanishes unless it covers one place in most of them
 MIN_KEY_FRAMES = 5  # a median of fewer keeps too much of what moves
@@ -45,28 +42,11 @@ def background_of(video: Path) -> Background:
     height = min(range(usual, usual + NUM_HEIGHTS), key=lambda rows: abs(remainder(rows * shape, 1)))
     size = height, round(height * shape)
 
-    frames = _key_frames(video, size)
+    frames = [_resized(frame, size) for frame in key_frames(video, MOMENTS)]
     if len(frames) < MIN_KEY_FRAMES:  # the video is short, or its format cannot seek
         numbers = (MOMENTS * count_frames(video)).astype(int).tolist()
         frames = [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
     return Background(image=np.median(frames, axis=0).astype(np.uint8), scale=info.height / size[0])
-
-
-def _key_frames(video: Path, size: Size) -> list[UInt8[np.ndarray, "H W 3"]]:
-    """The distinct key frames before the ``MOMENTS``.
-
-    Frames of given numbers would cost a pass through the whole file, and hundreds of other frames each.
-    """
-    colours = VideoReformatter()
-    frames = {}
-    with _open(video) as (container, stream):
-        times = (container.start_time or 0) + MOMENTS * (container.duration or 0)
-        for time in times / av.time_base / float(stream.time_base or 1):
-            with suppress(av.error.FFmpegError, StopIteration):  # the other frames may do
-                container.seek(int(time), stream=stream)
-                frame = next(container.decode(stream))
-                frames[frame.pts] = _resized(_to_tensor(frame, colours, video), size)
-    return list(frames.values())
 
 
 def _resized(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[np.ndarray, "h w 3"]:

@@ -15,7 +15,7 @@ from retracker.study.table.placements import Placement
 
 # Fitting.
 INLIER_PX = 2.0  # leaves room for a lens that distorts, and for a camera that has tilted a little
-CLEAR_GRADIENT = 3.0  # grey levels a pixel; noise shifts fainter edges, so they count for less
+CLEAR_GRADIENT = 4.0  # grey levels a pixel; noise shifts fainter edges, so they count for less
 ALONG_WEIGHT = 0.05  # of an error along the edge: enough to settle only what the edges leave open
 NUM_SAMPLES = 300  # of RANSAC; if 40 % of the matches agree, the chance to miss them is below 1 in 1,000
 SAMPLE_SIZE = 4  # a similarity has four unknowns, and an edge fixes one
@@ -24,7 +24,7 @@ NUM_REFITS = 5  # of reweighted least squares, which has settled by then
 # Judging. Edges are counted by their weights.
 NUM_NEAR = 120  # the nearest edges that are heard at least: thrice those of an animal that rests in a zone
 MIN_KEPT = 0.9  # of the votes near the setup; noise costs the whole picture's fit fewer, and a push more
-MIN_FOUND = 0.4  # share of the edges in view; another arena shares less, and other bedding leaves more
+MIN_FOUND = 1 / 3  # share of the edges in view; another arena shares less, and other bedding leaves more
 MIN_AGREEING = 0.5  # share of the matches near the setup: the majority
 MAX_TURN_DEG = 22.5  # beyond it, a maze of eight arms fits as well when it is turned the other way
 STILL_PX = 1.0  # compression and changes of light shift edges by less
@@ -90,7 +90,9 @@ def trusted_placement(
         return None
 
     # The whole picture fits more precisely, and alike for all zones. But the arena may have been pushed.
-    if nearby.votes_for(placement) < MIN_KEPT * nearby.votes_for(local):
+    if nearby.votes_for(local) <= MIN_AGREEING * nearby.votes:  # as on fresh bedding, which tells nothing
+        nearby = matches
+    elif nearby.votes_for(placement) < MIN_KEPT * nearby.votes_for(local):
         placement = local
         matches = nearby
 
