@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
     from retracker.stages.config import TrackingConfig
+    from retracker.study.table.rules import Rest, Trial
+    from retracker.study.table.setup_files import read_setup, save_setup
     from retracker.study.table.setups import Setup
     from retracker.study.table.study_table import Summary, summarise
     from retracker.study.table.zones import Circle, Polygon
@@ -57,19 +59,23 @@ __all__ = [
     "Polygon",
     "Provenance",
     "Reason",
+    "Rest",
     "Scale",
     "Setup",
     "StoredVideo",
     "Summary",
     "TrackResult",
     "TrackingConfig",
+    "Trial",
     "check",
     "correct",
     "load",
     "match",
     "measure",
     "read_labels",
+    "read_setup",
     "read_tracks",
+    "save_setup",
     "summarise",
     "track",
     "verify",
@@ -98,6 +104,7 @@ _HOMES = MappingProxyType(
         "Polygon": "retracker.study.table.zones",
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
+        "Rest": "retracker.study.table.rules",
         "Scale": "retracker.media.units",
         "Setup": "retracker.study.table.setups",
         "Stills": "retracker.media.stills",
@@ -105,6 +112,7 @@ _HOMES = MappingProxyType(
         "Summary": "retracker.study.table.study_table",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",
+        "Trial": "retracker.study.table.rules",
         "check": "retracker.tracking.video",
         "correct": "retracker.tracking.video",
         "doubtful_stretches": "retracker.results.review",
@@ -116,7 +124,9 @@ _HOMES = MappingProxyType(
         "propose": "retracker.detection.proposals",
         "read_detector": "retracker.detection.detector",
         "read_labels": "retracker.media.labels.reading",
+        "read_setup": "retracker.study.table.setup_files",
         "read_tracks": "retracker.results",
+        "save_setup": "retracker.study.table.setup_files",
         "summarise": "retracker.study.table.study_table",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",

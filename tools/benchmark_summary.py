@@ -8,6 +8,7 @@ import argparse
 import os
 import subprocess
 import sys
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -37,11 +38,11 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--frames", type=int, default=18_000, help="of each of their videos")
     args = parser.parse_args(argv)
     mice = [labels_of(seed, round(120 * FPS)) for seed in range(args.mice)]
-    for noise_px in (0, 1):
-        errors = np.abs([errors_percent(*mouse, noise_px) for mouse in mice])
+    for part, noise_px in product((None, "mean"), (0, 1)):
+        errors = np.abs([errors_percent(*mouse, noise_px, part) for mouse in mice])
         for name, values in zip(("distance", "time in a zone"), errors.T, strict=True):
             spread = f"median {np.nanmedian(values):.2f} %, worst {np.nanmax(values):.2f} %"
-            sys.stdout.write(f"{noise_px} px of noise, error of {name}: {spread}\n")
+            sys.stdout.write(f"{part or 'middle'}, {noise_px} px of noise, error of {name}: {spread}\n")
 
     xy, visible = labels_of(0, args.frames)
     at_rest = result_of(np.broadcast_to(xy[0], xy.shape), np.ones_like(visible), noise_px=1)
@@ -72,11 +73,13 @@ def result_of(xy: np.ndarray, visible: np.ndarray, noise_px: int) -> retracker.T
     )
 
 
-def errors_percent(xy: np.ndarray, visible: np.ndarray, noise_px: int) -> tuple[float, float]:
+def errors_percent(
+    xy: np.ndarray, visible: np.ndarray, noise_px: int, part: str | None
+) -> tuple[float, float]:
     """Compare the table with the true centre, which includes the parts under the shelter."""
     setup = retracker.Setup(zones=[retracker.Circle("middle", (SIZE / 2, SIZE / 2), RADIUS)])
-    [row] = retracker.summarise({"mouse": result_of(xy, visible, noise_px)}, setup).rows
-    centre = xy.mean(1)
+    [row] = retracker.summarise({"mouse": result_of(xy, visible, noise_px)}, setup, part=part).rows
+    centre = (xy if part == "mean" else xy[:, [0, -1]]).mean(1)  # the ends are the nose and the tail's base
     distance = np.linalg.norm(np.diff(centre, axis=0), axis=1).sum()
     seconds = (np.linalg.norm(centre - SIZE / 2, axis=1) <= RADIUS).sum() / FPS
     return 100 * (row["distance_px"] / distance - 1), 100 * (row["time_in_middle_s"] / seconds - 1)

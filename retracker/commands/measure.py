@@ -18,12 +18,13 @@ from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.measuring import axes_of, explain_x_axis, given_options, measured, scale_of
 from retracker.study.project.saved_study import study_at, update_result
-from retracker.study.table.setups import Setup
+from retracker.study.table.setup_files import read_setup
+from retracker.study.table.setups import Setup, overridden
 from retracker.study.table.study_table import summarise
 from retracker.study.videos.output_names import note_inputs, unused_stem
 
 OF_A_FILE = ("angle", "distance", "fixed", "wrong", "plot", "plot_points", "fit", "fit_frames")
-OF_A_FOLDER = ("part", "bin", "positions")
+OF_A_FOLDER = ("setup", "part", "min_confidence", "bin", "positions", "visits")
 FRAMES = r"\s*(\d{1,15})\s*(?:[-–]\s*(\d{1,15})\s*)?"  # 10-20, or 10 for one
 
 
@@ -37,7 +38,7 @@ def run(args: Namespace) -> None:
 
 
 def _measure_study(args: Namespace) -> None:
-    """Write ``<folder>_summary.csv``, and perhaps ``<folder>_positions.csv``."""
+    """Write ``<folder>_summary.csv``, and perhaps the tables of positions and of visits."""
     shell.refuse(
         *((True, f"{option}: is for one file of tracks") for option in given_options(args, OF_A_FILE)),
         (args.against != TIME, "--against: is for one file of tracks"),
@@ -51,7 +52,10 @@ def _measure_study(args: Namespace) -> None:
         axes=axes_of(args, height=0, pixel_aspect=args.pixel_aspect) if args.origin else None,
         fps=args.fps,
         smoothing=args.smoothing,
+        min_confidence=args.min_confidence,
     )
+    if args.setup is not None:
+        setup = overridden(read_setup(args.setup), setup)
     summary = summarise(args.tracks, setup, part=args.part, bin_s=args.bin)
     for note in summary.notes:
         say(note)
@@ -59,6 +63,8 @@ def _measure_study(args: Namespace) -> None:
     writers = {"_summary.csv": summary.save}
     if args.positions:
         writers["_positions.csv"] = summary.save_positions
+    if args.visits:
+        writers["_visits.csv"] = summary.save_visits
     stem = unused_stem(args.tracks.resolve().name, args.out, list(writers), [args.tracks])
     for ending, write in writers.items():
         table = args.out / f"{stem}{ending}"

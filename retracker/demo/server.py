@@ -26,6 +26,7 @@ from starlette.staticfiles import StaticFiles
 from torch import nn
 
 from retracker import host
+from retracker.demo.camera_routes import CameraRoutes
 from retracker.demo.edits import EDITS, Edit, set_labels
 from retracker.demo.middleware import OriginCheck, SaveFirst
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
@@ -82,6 +83,7 @@ from retracker.study.review.tracks import (
     read_upload,
     review_json,
 )
+from retracker.study.table.cameras import Cameras
 from retracker.study.table.curves import curves_json, fit_json
 from retracker.study.videos.clips import SessionClip, jpeg_of, open_clip
 from retracker.study.videos.importing import scheme_of
@@ -165,6 +167,7 @@ class Demo:
         self._workspace = Workspace(self._folder, self.device, home, results)
         self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
         self._study = Study(self._workspace)
+        self._cameras = Cameras(self._workspace)
         self._worker = Worker(self.net, self.image_size, self._study.track_awaited)
 
     def _remove_unused_home(self, project: Path) -> None:
@@ -219,7 +222,8 @@ class Demo:
         ]
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
-        return [*routes, *SummaryRoutes(self._workspace, self._worker.spread).routes]
+        routes += CameraRoutes(self._sessions, self._cameras).routes
+        return [*routes, *SummaryRoutes(self._workspace, self._cameras.placer, self._worker.spread).routes]
 
     def serve(self, listening: socket) -> None:
         """Serve on a listening socket until Ctrl-C, or until the terminal is closed."""
@@ -383,9 +387,13 @@ class Demo:
     async def edit(self, edit: Edit, request: Request) -> Response:
         has_body = request.method != "DELETE" and not request.url.path.endswith(("/undo", "/redo"))
         session, body = self._session(request), await json_body(request) if has_body else {}
-        return await run_in_threadpool(
-            apply, request, session, lambda: edit(session, body | request.path_params)
-        )
+
+        def edited() -> Response:
+            # Programs that were written for 0.7.0 change the setup of one video at a time.
+            with self._cameras.editing(session, for_camera="retracker-camera" in request.headers):
+                return apply(request, session, lambda: edit(session, body | request.path_params))
+
+        return await run_in_threadpool(edited)
 
     async def load_points(self, request: Request) -> Response:
         """Add the points of a table (t, x, y and perhaps name), or of saved tracks.
@@ -517,6 +525,8 @@ class Demo:
         edges = self._workspace.scheme.edges
 
         def write(one: Session) -> Path:
+            if kind == "csv":
+                self._cameras.place(one)
             if request.query_params.get("spread") == "1":
                 self._worker.finish_spreading(one)
             return write_download(

@@ -1,8 +1,7 @@
-"""The requests for the table of a study, its pictures and positions, and for sharing a camera's setup."""
+"""The requests for the table of a study, its pictures, visits and positions."""
 
 import json
 from collections.abc import Callable, Iterator
-from dataclasses import asdict
 from http import HTTPStatus
 from math import isnan
 from secrets import token_urlsafe
@@ -10,9 +9,8 @@ from typing import NamedTuple
 
 import cv2
 import numpy as np
-from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from retracker.demo.requests import Json, json_body, query_numbers
@@ -24,40 +22,43 @@ from retracker.study.project.points import UserError, naming
 from retracker.study.project.session import Session
 from retracker.study.project.workspace import Workspace
 from retracker.study.review.corrections import waiting_points
-from retracker.study.table.cameras import same_camera, share_setup, shared_settings
-from retracker.study.table.paths import runs_of
+from retracker.study.table.animal_paths import AnimalPath
+from retracker.study.table.placer import Placer
+from retracker.study.table.recordings import Recording
 from retracker.study.table.setups import Setup
-from retracker.study.table.study_table import StudyTable, Summary
+from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
 from retracker.study.table.study_videos import StudyVideo
-from retracker.study.table.summary import AnimalPath, Recording, Row
+from retracker.study.table.table_setups import PlacedSetup, TableSetups
+from retracker.study.table.zones import zone_json
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path
+MAX_LEAPS = 100  # of a video, that the page leads to
 
 
-class Measured(NamedTuple):
-    """What the table has of one video."""
+class Known(NamedTuple):
+    """What the latest table had of one video."""
 
     inputs: object  # all that the rest depends on
-    rows: list[Row]
-    setup: Setup
+    measured: Measured
     drawing: Json
 
 
 class SummaryRoutes:
     """Measures the result files of a workspace, as the command does."""
 
-    def __init__(self, workspace: Workspace, spread: Callable[[Session], None]) -> None:
+    def __init__(self, workspace: Workspace, placer: Placer, spread: Callable[[Session], None]) -> None:
         self._workspace = workspace
+        self._placer = placer
         self._spread = spread
-        self._measured: dict[str, Measured] = {}  # by the keys of the sessions
+        self._known: dict[str, Known] = {}  # by the keys of the sessions
         # The latest table, under a key that no other site can guess: its positions are a plain download.
         self._latest: dict[str, Summary] = {}
         self.routes = [
             Route("/api/workspace/summary", self.summary, methods=["POST"]),
             Route("/api/workspace/summary/{key}/positions", self.positions),
+            Route("/api/workspace/summary/{key}/visits", self.visits),
             Route("/api/sessions/{session}/arena", self.arena),
-            Route("/api/sessions/{session}/camera", self.camera, methods=["POST"]),
         ]
 
     async def summary(self, request: Request) -> Response:
@@ -79,17 +80,19 @@ class SummaryRoutes:
         try:
             remarks = self._start_spreading()
             videos = self._workspace.study_videos()
+            setups = TableSetups(Setup(), videos.values(), self._placer)
             for done, (key, video) in enumerate(videos.items(), 1):
                 message: Json = {"done": done, "total": len(videos)}
                 with table.noting_failure(video.name):
-                    measured = self._measure_video(table, key, video)
-                    table.add(video.name, video, measured.rows, measured.setup)
-                    sessions += [key] * len(measured.rows)
-                    message["video"] = {"session": key} | measured.drawing
+                    placed = setup_of(video, setups)
+                    known = self._measure_video(table, key, video, placed)
+                    table.add(video.name, video, placed, known.measured)
+                    sessions += [key] * len(known.measured.rows)
+                    message["video"] = {"session": key} | known.drawing
                 yield message
             for name, cause in self._workspace.other_results().items():
-                table.leave_out(name, cause)
-            summary = table.summary()
+                table.notes.leave_out(name, cause)
+            summary = table.summary(setups)
         except (ValueError, OSError) as error:  # the answer has begun, so it is too late for a status
             yield {"error": str(error)}
             return
@@ -105,17 +108,18 @@ class SummaryRoutes:
             "notes": summary.notes + remarks,
             "csv": summary.text,
             "positions": f"api/workspace/summary/{key}/positions",
+            "visits": f"api/workspace/summary/{key}/visits",
         }
 
-    def _measure_video(self, table: StudyTable, key: str, video: StudyVideo) -> Measured:
+    def _measure_video(self, table: StudyTable, key: str, video: StudyVideo, placed: PlacedSetup) -> Known:
         """Measure only what has changed: people go back and forth between the table and its outliers."""
-        inputs = video, video.result and fingerprint([video.result]), table.part, table.bin_s
-        measured = self._measured.get(key)
-        if measured is None or measured.inputs != inputs:
-            rows, recording, followed = table.measure(video.name, video)
-            measured = Measured(inputs, rows, recording.setup, _drawing(recording, followed))
-            self._measured[key] = measured
-        return measured
+        inputs = video, video.result and fingerprint([video.result]), placed, table.part, table.bin_s
+        known = self._known.get(key)
+        if known is None or known.inputs != inputs:
+            measured, recording, followed = table.measure(video.name, video, placed)
+            drawing = _drawing(recording, followed) | {"leaps": measured.oddities.leaps[:MAX_LEAPS]}
+            known = self._known[key] = Known(inputs, measured, drawing)
+        return known
 
     def _start_spreading(self) -> list[str]:
         """Have waiting corrections spread, and say so. That can take minutes, so the table does not wait."""
@@ -127,11 +131,20 @@ class SummaryRoutes:
         return [remark] if waiting else []
 
     def positions(self, request: Request) -> Response:
+        headers = {"content-disposition": 'attachment; filename="positions.csv"'}
+        return StreamingResponse(
+            self._table(request).positions_text(), headers=headers, media_type="text/csv"
+        )
+
+    def visits(self, request: Request) -> Response:
+        headers = {"content-disposition": 'attachment; filename="visits.csv"'}
+        return StreamingResponse(self._table(request).visits_text(), headers=headers, media_type="text/csv")
+
+    def _table(self, request: Request) -> Summary:
         summary = self._latest.get(request.path_params["key"])
         if summary is None:
             raise UserError("this table has been replaced: open it again", HTTPStatus.NOT_FOUND)
-        headers = {"content-disposition": 'attachment; filename="positions.csv"'}
-        return StreamingResponse(summary.positions_text(), headers=headers, media_type="text/csv")
+        return summary
 
     def arena(self, request: Request) -> Response:
         """Send a small frame without loading the video's work, which would push out that of others."""
@@ -144,18 +157,6 @@ class SummaryRoutes:
         cached = {"cache-control": "private, max-age=3600, immutable"}
         return Response(cv2.imencode(".jpg", image)[1].tobytes(), headers=cached, media_type="image/jpeg")
 
-    async def camera(self, request: Request) -> Response:
-        """Name the videos of this one's camera, and with ``apply`` give them its setup."""
-        session = self._workspace.sessions[request.path_params["session"]]
-        body = await json_body(request)
-        settings = await run_in_threadpool(shared_settings, session)
-        others = await run_in_threadpool(same_camera, self._workspace, session, str(body.get("named", "")))
-        if body.get("apply") is True:
-            whole = body.get("whole") is True
-            await run_in_threadpool(share_setup, self._workspace, session, others, whole=whole)
-        names = listed(one.video.name for one in others)
-        return JSONResponse({"count": len(others), "names": names, "settings": settings})
-
 
 def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
     """Describe a video's paths and zones. The paths are in square pixels."""
@@ -167,7 +168,8 @@ def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
         "pixel_aspect": recording.scale.pixel_aspect,
         "first": frame_numbers(recording.tracks)[recording.rows][0],
         "parts": list(dict.fromkeys(part for parts in recording.animals.values() for part in parts)),
-        "zones": [asdict(zone) for zone in recording.setup.zones],
+        "zones": list(map(zone_json, recording.setup.zones)),
+        "arena": recording.setup.arena and zone_json(recording.setup.arena),
         "paths": [
             {"colour": colours.get(animal), "line": _svg_path(path, max(size) / ARENA_PX)}
             for animal, path in followed.items()
@@ -179,7 +181,7 @@ def _svg_path(path: AnimalPath, tolerance_px: float) -> str:
     """Leave out only the corners that would not show, since a brief jump is what people look for."""
     xy = np.column_stack([path.places.real, path.places.imag]).astype(np.float32)
     lines = []
-    for start, stop in runs_of(path.places):
+    for start, stop in path.runs:
         corners = cv2.approxPolyDP(xy[start:stop], tolerance_px, closed=False)
         lines.append("M" + " ".join(f"{value:.0f}" for value in corners.ravel().tolist()) + "h0")
     return "".join(lines)

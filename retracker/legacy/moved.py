@@ -183,7 +183,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "release.steerer": ("training.parts.steerer", "stages.turning.regression"),
         "release.verifier": ("training.parts.verifier", "stages.verifier.loss"),
         "results.paths": "study.table.paths",
-        "results.summary": "study.table.summary",
+        "results.summary": ("study.table.summary", "study.table.recordings", "study.table.animal_paths"),
         "resuming": "training.resume",
         "tracking.alignment": "stages.patches.alignment",
         "tracking.config": (

@@ -92,7 +92,7 @@ def test_the_notes_say_what_a_video_that_was_not_set_up_lacks(study):
 def test_the_whole_setup_replaces_that_of_other_videos(study):
     study.ask(1, "PUT", "/measuring", axes={"origin": [5, 6], "tilt": 0, "flip_y": True})
     study.ask(0, "POST", "/camera", apply=True, whole=True)
-    first, *others = (study.ask(n, "GET", "")["measuring"] for n in range(3))
+    first, *others = (study.ask(n, "GET", "")["measuring"] | {"camera": None} for n in range(3))
     assert others == [first, first]
     assert study.column("mean_speed_cm_per_s") == ["4", "4"]
 
@@ -130,7 +130,8 @@ def test_the_distance_of_two_points_is_a_curve(study):
 
 def test_invalid_zones_are_refused(study):
     line = {"name": "a", "corners": [[0, 0], [1, 1], [2, 2]]}
-    for zones in ([ZONE, ZONE], [ZONE | {"radius": 0}], [ZONE | {"name": " "}], [line], [{"name": "a"}], 3):
+    crossed = {"name": "a", "corners": [[0, 0], [9, 0], [0, 9], [9, 9]]}
+    for zones in ([crossed], [ZONE | {"radius": 0}], [ZONE | {"name": " "}], [line], [{"name": "a"}], 3):
         assert study.client.put(f"{study.urls[0]}/measuring", json={"zones": zones}).status_code == 400, zones
 
 

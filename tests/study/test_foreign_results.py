@@ -74,7 +74,8 @@ def distances(folder, setup=None):
 
 
 def notes(folder):
-    return " ".join(summarise(folder).notes)
+    """All but the one on the cut-off."""
+    return " ".join(note for note in summarise(folder).notes if "likelihood below" not in note)
 
 
 # What is read.
@@ -121,6 +122,16 @@ def test_only_the_cut_off_decides_what_is_hidden(folder, name):
     cells[:6, 0, 2] = [1.3, 1, 0.3, 0.29, 0, np.nan]
     write(folder / name, {"": cells})
     assert tracks_in(folder, 0.3).visible[:6, 0].tolist() == [True, True, True, False, False, True]
+
+
+@pytest.mark.parametrize(("cut_off", "missing_percent"), [(None, 0), (0.9, 100)])
+def test_the_setups_cut_off_is_used_and_stated(folder, cut_off, missing_percent):
+    cells = walk()
+    cells[..., 2] = 0.8
+    write(folder / TABLE, {"": cells})
+    summary = summarise(folder, Setup(min_confidence=cut_off))
+    assert summary.rows[0]["missing_percent"] == pytest.approx(missing_percent)
+    assert f"likelihood below {cut_off or 0.6} counts" in summary.notes[0]
 
 
 def test_a_likelihood_that_falls_above_the_cut_off_raises_no_doubt(folder):
@@ -225,7 +236,7 @@ def test_a_damaged_file_costs_one_note(folder, name, num_bytes):
     write(folder / f"mouse2{SCORER}.csv", ONE)
     write(folder / name, ONE)
     (folder / name).write_bytes((folder / name).read_bytes()[:num_bytes])
-    [note] = summarise(folder).notes
+    note, _on_cut_off = summarise(folder).notes
     assert note.startswith(f"Left out mouse1.mp4: {name}")
 
 

@@ -15,10 +15,11 @@ from retracker.__main__ import main
 from retracker.commands.example import SEEDS
 from retracker.data.arena.open_field import PARTS, SPEED, OpenField
 
-BODY = np.array([20, 5 - 10j, 5 + 10j, -30])  # its mean is 0
+BODY = np.array([20, 10 - 10j, 10 + 10j, -20])  # its middle is 0, and its mean 5
 WALK = 102 + 100j + 4 * np.arange(100)  # 100 pixels a second
 STRIP = Polygon("strip", [(200, 0), (300, 0), (300, 200), (200, 200)])  # frames 25 to 49 of the walk
 ZONED = Setup(zones=[STRIP])
+MIDDLE = "middle of nose and tail_base"
 
 
 def tracks_of(places, **more):
@@ -60,10 +61,15 @@ def read_csv(path):
 
 def test_a_straight_walk_has_the_figures_that_are_computed_by_hand():
     row = row_of(mouse(), replace(ZONED, scale=Scale(unit_per_px=0.1, unit="cm")))
-    expected = {"video": "day1/a.mp4", "folder": "day1", "animal": "", "part": "body centre", "setup": 1}
+    expected = {"video": "day1/a.mp4", "folder": "day1", "animal": "", "part": MIDDLE, "setup": 1}
     expected |= {"duration_s": 4, "measured_s": 4, "missing_percent": 0, "doubtful_percent": 0}
-    expected |= {"distance_cm": 39.6, "mean_speed_cm_per_s": 10}
-    expected |= {"time_in_strip_s": 1, "entries_into_strip": 1, "latency_to_strip_s": 1}
+    expected |= {"leaps": 0, "distance_cm": 39.6, "mean_speed_cm_per_s": 10}
+    expected |= {
+        "time_in_strip_s": 1,
+        "entries_into_strip": 1,
+        "latency_to_strip_s": 1,
+        "distance_in_strip_cm": 10,
+    }
     assert row == pytest.approx(expected)
 
 
@@ -84,7 +90,7 @@ def test_wide_pixels_lengthen_a_walk_but_not_its_time_in_a_zone():
 def test_rendered_mice_have_their_true_distance_and_time(seed):
     places, visible = rendered(seed)
     row = row_of(tracks_of(np.where(visible, places, np.nan)), Setup(zones=[Circle("c", (144, 144), 60)]))
-    centre = places.mean(1)
+    centre = places[:, [0, -1]].mean(1)
     # These are the promised bounds.
     assert row["distance_px"] == pytest.approx(abs(np.diff(centre)).sum(), rel=0.03)
     assert row["time_in_c_s"] == pytest.approx((abs(centre - 144 - 144j) < 60).sum() / 25, rel=0.01)
@@ -113,7 +119,10 @@ def test_the_centre_of_a_turning_mouse_stays_when_parts_hide(hidden):
 
 def test_the_table_names_a_part_that_is_never_seen():
     row = row_of(mouse(hidden=np.s_[:, 3]))
-    assert (row["part"], row["distance_px"]) == ("body centre without tail_base", pytest.approx(396))
+    assert (row["part"], row["distance_px"]) == (
+        "middle of left_ear and right_ear without tail_base",
+        pytest.approx(396),
+    )
 
 
 @pytest.mark.parametrize(("frames", "offset", "percent"), [(np.s_[40:45], 80, 5), (np.s_[:], 0, 100)])
@@ -167,7 +176,7 @@ def test_any_polygon_contains_what_matplotlib_says():
     rng = np.random.default_rng(0)
     corners = rng.uniform(0, 100, (9, 2))
     xy = rng.uniform(0, 100, (2000, 2))
-    is_inside = Polygon("a", corners.tolist()).distance(xy @ [1, 1j], 1.0) == 0
+    is_inside = Polygon("a", corners.tolist(), may_cross=True).distance(xy @ [1, 1j], 1.0) == 0
     np.testing.assert_array_equal(is_inside, Outline(corners).contains_points(xy))
 
 
@@ -190,7 +199,7 @@ def test_clean_tracks_give_the_figures_of_movement(seed, tmp_path):
             "entries_into_c": (np.diff(is_inside, prepend=0) > 0).sum(),
             "latency_to_c_s": is_inside.argmax() / 25,
         }
-    row = row_of(result, Setup(zones=[Polygon("c", corners)]))
+    row = row_of(result, Setup(zones=[Polygon("c", corners)]), part="mean")
     # movement does not smooth, and its central differences cut curves.
     assert {heading: row[heading] for heading in expected} == pytest.approx(expected, rel=0.01)
 
@@ -233,5 +242,5 @@ def test_the_distance_of_two_points_is_a_column_and_a_plot(tmp_path, monkeypatch
     monkeypatch.chdir(tmp_path)
     mouse().save("a.npz")
     assert main("measure a.npz --scale 10px=1cm --distance nose,tail_base --plot distance".split()) == 0
-    assert read_csv(tmp_path / "a_measured.csv")[0]["distance_nose_tail_base_cm"] == "5"
+    assert read_csv(tmp_path / "a_measured.csv")[0]["distance_nose_tail_base_cm"] == "4"
     assert (tmp_path / "a_measured.png").is_file()

@@ -64,13 +64,21 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--fit", choices=("line", "parabola"), help="fit this to each curve of --plot (default: to y)")
     add("--fit-frames", metavar="FIRST-LAST", help="the frames to fit, such as 10-20 (default: all)")
     add("--out", type=Path, default=Path("."), help="folder for the files (default: this one)")
+    _add_study(parser)
+    return parser.parse_args(argv)
 
+
+def _add_study(parser: OneLineParser) -> None:
     about = "Each video is measured with its setup from the browser app, unless an option above replaces it."
     add = parser.add_argument_group("for a folder", about).add_argument
-    add("--part", metavar="NAME", help="the body part to measure (default: the centre of the body)")
+    add("--setup", type=Path, metavar="FILE", help="a saved setup, in place of that of the browser app")
+    part = "the body part to measure, or mean for the mean of all (default: the middle of the body)"
+    add("--part", metavar="NAME", help=part)
+    cut_off = "hide the positions of DeepLabCut and SLEAP below this likelihood (default: 0.6)"
+    add("--min-confidence", type=decimal, metavar="0..1", help=cut_off)
     add("--bin", type=decimal, metavar="SECONDS", help="a row for every so many seconds of each video")
     add("--positions", action="store_true", help="also write one long table of all positions")
-    return parser.parse_args(argv)
+    add("--visits", action="store_true", help="also write a table with a row for each visit to a zone")
 
 
 def known_length(text: str) -> str:

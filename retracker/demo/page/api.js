@@ -3,6 +3,7 @@
 
 const FAILED = "The server failed; its terminal says more";
 const PACKED = { "retracker-packed": "1" }; // asks for tracks as bytes, not as lists of numbers
+const CAMERA = { "retracker-camera": "1" }; // a change of a shared setup is meant for all of its videos
 let session = null;
 
 export function use(key) {
@@ -43,6 +44,10 @@ export async function downloadLabels() {
 
 export async function downloadPlot(query) {
   await saveAs(await fetchOrFail(`api/sessions/${session}/plot?${query}`, {}), "png");
+}
+
+export async function downloadSetup() {
+  await saveAs(await fetchOrFail(`api/sessions/${session}/camera/file`, {}), "yaml");
 }
 
 export async function downloadDetector() {
@@ -110,7 +115,7 @@ export function upload(file, onShare) {
 
 async function fetchOrFail(path, options) {
   try {
-    return await fetch(path, { ...options, headers: { ...options.headers, ...PACKED } });
+    return await fetch(path, { ...options, headers: { ...options.headers, ...PACKED, ...CAMERA } });
   } catch {
     throw new Error("The server does not answer: is it still running?");
   }

@@ -91,7 +91,7 @@ const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
   set: (first, last) => setSpan(first, last),
 });
-const measuring = new Measuring({ change, go, visit: turnTo, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
+const measuring = new Measuring({ change, catchUp, go, visit: turnTo, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
 const review = new Review({
   visit: ask,
   renewed: () => {

@@ -2,7 +2,8 @@
 
 import { downloadPlot, own } from "./api.js";
 import { Axes } from "./axes.js";
-import { $, counted } from "./dom.js";
+import { Camera } from "./camera.js";
+import { $ } from "./dom.js";
 import { mayLose } from "./losses.js";
 import { isOfGroups, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
 import { Plot } from "./plot.js";
@@ -18,7 +19,7 @@ const PICK = [
 ];
 
 export class Measuring {
-  // Callbacks in `on`: change(ask) makes an edit, render(), go(t), toast(text, options), timeOf(t) of playback, visit(session)
+  // Callbacks in `on`: change(ask) makes an edit, catchUp(), render(), go(t), toast(text, options), timeOf(t) of playback, visit(session, t)
   constructor(on) {
     this.on = on;
     this.view = null; // what show() was given last
@@ -32,15 +33,15 @@ export class Measuring {
     this.plot = new Plot($("plot"), on.go);
     this.ruler = new Ruler({ changed: on.render, set: (answer) => this.edit("/ruler", answer, "speed") });
     this.axes = new Axes({ changed: on.render, set: (axes) => this.edit("/measuring", { axes }, "y") });
-    this.zones = new Zones({ changed: on.render, begin: (start) => this.begin(start), set: (zones) => on.change(() => own("PUT", "/measuring", { zones })) });
-    this.summary = new Summary((session) => on.visit(session).catch(failed));
+    this.zones = new Zones({ changed: on.render, begin: (start) => this.begin(start), set: (shapes) => on.change(() => own("PUT", "/measuring", shapes)) });
+    this.camera = new Camera({ ...on, changed: on.render, begin: (start) => this.begin(start) });
+    this.summary = new Summary((session, t) => on.visit(session, t).catch(failed));
     const clicks = {
       measure: () => this.begin(() => this.ruler.begin(this.view.work.ruler)),
       axes: () => this.begin(() => this.axes.begin(this.chosen.axes, this.view.points.get(this.chosen.axes?.origin), this.placed(this.chosen.axes)?.origin)),
       fix: () => this.begin(() => { this.fixing = true; }),
       angle: () => this.begin(() => { [this.picked, this.picksPair] = [[], false]; }),
       distance: () => this.begin(() => { [this.picked, this.picksPair] = [[], true]; }),
-      camera: () => this.shareSetup().catch(failed),
       wrong: () => this.markWrong(),
       "plot-save": () => this.savePlot().catch(failed),
     };
@@ -115,7 +116,7 @@ export class Measuring {
     if (this.picked) return (this.picksPair ? PICK_PAIR : PICK)[this.picked.length];
     if (this.fixing) return "Click a place that stays still, or a point to hold it there";
     if (this.marking) return `Go to the other end of the wrong stretch of ${this.view.points.get(this.marking.id)?.title}, and press W`;
-    return this.ruler.task || this.axes.task || this.zones.task;
+    return this.ruler.task || this.axes.task || this.zones.task || this.camera.task;
   }
 
   begin(start) {
@@ -126,12 +127,13 @@ export class Measuring {
 
   // Put down the tool that is in use; returns whether there was one.
   cancel() {
-    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.zones.placing || this.picked || this.marking || this.fixing);
+    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.zones.placing || this.picked || this.marking || this.fixing || this.camera.isMoving);
     this.fixing = false;
     this.picked = this.marking = null;
     if (this.ruler.ends) this.ruler.close();
     if (this.axes.placing) this.axes.close();
     if (this.zones.placing) this.zones.close();
+    if (this.camera.isMoving) this.camera.close();
     return inUse;
   }
 
@@ -139,6 +141,7 @@ export class Measuring {
   confirm() {
     if (this.axes.placing) this.axes.finish();
     else if (this.zones.placing) this.zones.finish();
+    else if (this.camera.isMoving) this.camera.close();
     else if (this.picked?.length === 2) this.addPicked();
     else return Boolean(this.picked);
     return true;
@@ -146,6 +149,7 @@ export class Measuring {
 
   // A click in frame t, perhaps on a point. An angle gets a new point where there is none.
   async place(xy, point, t) {
+    if (this.camera.isMoving) return undefined;
     if (this.ruler.placing) return this.ruler.click(xy);
     if (this.axes.placing) return this.axes.click(xy, this.view.clip.pixel_aspect, point);
     if (this.zones.placing) return this.zones.click(xy);
@@ -175,17 +179,6 @@ export class Measuring {
     const groups = [...this.groups, this.picked];
     this.picked = null;
     this.edit("/measuring", this.picksPair ? { distances: groups } : { angles: groups });
-  }
-
-  async shareSetup() {
-    const named = prompt("Which videos are of this camera? Type a part of their name or folder, or nothing for all of this frame size.", "");
-    if (named === null) return;
-    const { count, names, settings } = await own("POST", "/camera", { named });
-    if (!count) throw new Error("No other video has such a name and this frame size");
-    const others = counted(count, "other video");
-    if (!confirm(`Use the setup of this video (${settings.join(", ")}) for ${others} (${names})? It replaces their whole setup.`)) return;
-    await own("POST", "/camera", { named, apply: true, whole: true });
-    this.on.toast(`Copied the setup to ${others}`);
   }
 
   // The first call begins a stretch in the frame that is shown, and the second ends it.
@@ -234,7 +227,8 @@ export class Measuring {
       this.motion.want([...new Set([...this.moving, ...points.list])], selected, this.plotted, `${work.revision} ${recorded}`, locked);
     }
     this.showControls();
-    this.zones.show(this.chosen.zones, clip.pixel_aspect, locked);
+    this.zones.show(this.chosen, clip.pixel_aspect, locked);
+    this.camera.show(view);
     this.showList();
     const lines = this.lines();
     $("strip-label").textContent = $("strip-label").title = this.legend(lines);
@@ -252,7 +246,7 @@ export class Measuring {
     $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
     $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
     $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
-    for (const id of ["measure", "axes", "angle", "distance", "zone", "fix", "fps", "smoothing"]) $(id).disabled = locked;
+    for (const id of ["measure", "axes", "angle", "distance", "zone", "arena", "fix", "fps", "smoothing"]) $(id).disabled = locked;
     $("wrong").disabled = locked || !points.map.size;
     $("views").classList.toggle("beside", $("plot-large").checked);
     $("rate-missing").hidden = !clip.lacks_rate || this.chosen.fps !== null;
@@ -392,12 +386,15 @@ export class Measuring {
     const { clip, work, points, t } = this.view;
     if (!clip) return {};
     const plotted = this.quantity !== "confidence";
-    const ruler = plotted && !isOfGroups(this.quantity) && !this.ruler.ends ? work.ruler : null;
-    const ends = this.ruler.ends ?? (ruler && [ruler.start, ruler.end]);
+    const { camera } = this;
+    const ruler = camera.isMoving || (plotted && !isOfGroups(this.quantity) && !this.ruler.ends) ? work.ruler : null;
+    const ends = this.ruler.ends ?? (ruler && [camera.moved(...ruler.start), camera.moved(...ruler.end)]);
+    const drawZones = (context, place, pointer) => this.zones.draw(context, (x, y) => place(...camera.moved(x, y)), pointer);
     const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
     return {
-      drawZones: document.body.dataset.step === "measure" ? (...canvas) => this.zones.draw(...canvas) : null,
-      placing: this.zones.placing || this.ruler.placing || this.axes.placing || this.picked !== null || this.fixing,
+      drawZones: document.body.dataset.step === "measure" ? drawZones : null,
+      slide: camera.isMoving ? (...drag) => camera.drag(...drag) : null,
+      placing: camera.isMoving || this.zones.placing || this.ruler.placing || this.axes.placing || this.picked !== null || this.fixing,
       takesPoints: this.axes.placing || this.picked !== null || this.fixing,
       picked: this.picked?.map((id) => points.get(id)),
       ends: ends?.map(([x, y]) => ({ x, y })),

@@ -161,7 +161,9 @@ export class Stage {
       return;
     }
     press.moved ||= Math.hypot(at.x - press.start.x, at.y - press.start.y) > MIN_DRAG;
-    if (press.moved && !press.point) {
+    if (press.moved && this.look.slide && press.button === 0) {
+      this.slide(press, at, false);
+    } else if (press.moved && !press.point) {
       this.canvas.style.cursor = "grabbing";
       this.panBy((press.at.x - at.x) / this.scale.x, (press.at.y - at.y) / this.scale.y);
     }
@@ -185,7 +187,9 @@ export class Stage {
     if (!press) return;
     const dragged = this.dragged;
     this.release();
-    if (dragged) {
+    if (press.moved && this.look.slide && press.button === 0) {
+      this.slide(press, press.at, true);
+    } else if (dragged) {
       this.on.correct(press.point.id, dragged, press.t);
     } else if (!press.moved && press.button === 0 && (!press.point || press.isAsking)) {
       const at = { x: event.offsetX, y: event.offsetY };
@@ -195,6 +199,11 @@ export class Stage {
       else if (press.shift && this.look.selected !== null) this.on.correct(this.look.selected, here, press.t);
       else this.on.add(here, press.t);
     }
+  }
+
+  // A tool that takes drags gets them in place of panning.
+  slide(press, at, isDone) {
+    this.look.slide(this.toVideo(press.start), this.toVideo(at), { turns: press.shift, isDone });
   }
 
   release() {

@@ -8,25 +8,29 @@ const MOST_ROWS = 2000; // that are shown; the download has all
 const ARENA_PX = 360;
 const LONG_LINE = 5000; // characters of a path, which is then drawn thinly so as not to cover its arena
 const PATH_COLOUR = [255, 214, 92]; // of a single animal
+const DOWNLOADS = ["summary-save", "summary-visits", "summary-positions"];
 const BY_NAME = new Intl.Collator(undefined, { numeric: true });
 
 export class Summary {
-  // visit(session) shows a video
+  // visit(session, t) shows a video
   constructor(visit) {
     this.visit = visit;
     this.table = null; // the server's answer
     this.figures = new Map(); // by their sessions
     this.order = { heading: null, sign: 1 };
     this.request = null;
-    $("summary-open").addEventListener("click", () => {
-      $("summary").showModal();
-      this.measure();
-    });
+    for (const id of ["summary-open", "download-summary"]) {
+      $(id).addEventListener("click", () => {
+        $("summary").showModal();
+        this.measure();
+      });
+    }
     for (const id of ["summary-part", "summary-bin"]) $(id).addEventListener("change", () => this.measure());
     $("summary-close").addEventListener("click", () => $("summary").close());
     $("summary").addEventListener("close", () => $("summary").open || this.request.abort());
     $("summary-save").addEventListener("click", () => this.save());
-    $("summary-positions").addEventListener("click", () => this.savePositions());
+    $("summary-positions").addEventListener("click", () => this.download("positions"));
+    $("summary-visits").addEventListener("click", () => this.download("visits"));
   }
 
   async measure() {
@@ -34,8 +38,8 @@ export class Summary {
     this.request = new AbortController();
     const { signal } = this.request;
     this.figures.clear();
-    for (const id of ["summary-table", "summary-paths", "summary-notes"]) $(id).replaceChildren();
-    $("summary-save").disabled = $("summary-positions").disabled = true;
+    for (const id of ["summary-table", "summary-paths", "summary-notes", "summary-leaps"]) $(id).replaceChildren();
+    for (const id of DOWNLOADS) $(id).disabled = true;
     Object.assign($("summary-bar"), { hidden: false, value: 0 });
     $("summary-status").textContent = "Measuring …";
     const bin = $("summary-bin").value;
@@ -54,7 +58,7 @@ export class Summary {
     if (message.error) throw new Error(message.error);
     if (message.rows) {
       this.table = message;
-      $("summary-save").disabled = $("summary-positions").disabled = false;
+      for (const id of DOWNLOADS) $(id).disabled = false;
       $("summary-notes").replaceChildren(...message.notes.map((note) => make("p", {}, note)));
       this.show();
       return;
@@ -67,13 +71,19 @@ export class Summary {
       video.session,
       figureOf(video, () => this.open(video.session)),
     );
+    if (video.leaps.length) $("summary-leaps").append(this.leapsOf(video));
     const offered = new Set([...$("summary-part").options].map(({ value }) => value));
     $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));
   }
 
-  open(session) {
+  leapsOf({ session, name, leaps }) {
+    const button = (t) => make("button", { press: () => this.open(session, t), title: `Open frame ${t}` }, `${t}`);
+    return make("p", {}, `Leaps in ${name}, at frame`, ...leaps.map(button));
+  }
+
+  open(session, t) {
     $("summary").close();
-    this.visit(session);
+    this.visit(session, t);
   }
 
   save() {
@@ -83,8 +93,8 @@ export class Summary {
   }
 
   // The browser writes it straight to disk, since it can be larger than the page's memory.
-  savePositions() {
-    make("a", { href: this.table.positions, download: "positions.csv" }).click();
+  download(kind) {
+    make("a", { href: this.table[kind], download: `${kind}.csv` }).click();
   }
 
   sortBy(heading) {
@@ -145,7 +155,7 @@ function cellOf(value, decimals) {
   return make("td", {}, value?.toFixed(decimals) ?? "–");
 }
 
-function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, first, zones, paths }, press) {
+function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, first, zones, arena, paths }, press) {
   const zoom = ARENA_PX / Math.max(height, width * aspect);
   const canvas = make("canvas", { width: width * aspect * zoom, height: height * zoom });
   const context = canvas.getContext("2d");
@@ -157,7 +167,9 @@ function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, 
     context.stroke(new Path2D(line));
   }
   context.resetTransform();
-  for (const zone of zones) drawZone(context, zone, (x, y) => ({ x: x * aspect * zoom, y: y * zoom }));
-  const arena = make("img", { loading: "lazy", alt: "", src: `api/sessions/${session}/arena?t=${first}` });
-  return make("button", { press, title: `Open ${name}` }, make("div", {}, arena, canvas), name);
+  const place = (x, y) => ({ x: x * aspect * zoom, y: y * zoom });
+  if (arena) drawZone(context, arena, place, { isArena: true });
+  for (const zone of zones) drawZone(context, zone, place);
+  const frame = make("img", { loading: "lazy", alt: "", src: `api/sessions/${session}/arena?t=${first}` });
+  return make("button", { press, title: `Open ${name}` }, make("div", {}, frame, canvas), name);
 }

@@ -1,19 +1,23 @@
-// Zones: drawing a polygon or a circle by clicks, their list, and their outlines on a canvas.
+// Zones and the arena: drawing a polygon or a circle by clicks, their list, and their outlines on a canvas.
 
 import { $, bindFormKeys, make, renew } from "./dom.js";
 import { text } from "./marks.js";
 
 const COLOUR = "#7dffb0";
+const ARENA_COLOUR = "#8fd3ff";
 
 export class Zones {
-  // Callbacks in `on`: changed() at each step, begin(start) takes up the tool, set(zones) resolves to whether it worked
+  // Callbacks in `on`: changed() at each step, begin(start) takes up the tool, set({ zones } or { arena }) resolves to whether it worked
   constructor(on) {
     this.on = on;
     this.zones = [];
+    this.arena = null;
+    this.isArena = false; // that is what is being drawn
     this.aspect = 1; // a pixel's width by its height
     this.clicks = null; // of the zone that is being drawn
     this.edited = null; // the zone that it replaces
     $("zone").addEventListener("click", () => this.begin(null));
+    $("arena").addEventListener("click", () => this.begin(null, { isArena: true }));
     $("zone-set").addEventListener("click", () => this.finish());
     $("zone-cancel").addEventListener("click", () => this.close());
     $("zone-back").addEventListener("click", () => this.setClicks(this.clicks.slice(0, -1)));
@@ -35,6 +39,8 @@ export class Zones {
 
   get task() {
     if (!this.placing) return "";
+    if (this.isArena && this.isWhole) return this.isCircle ? "Press Enter" : "Click more corners, or press Enter";
+    if (this.isArena && !this.isCircle) return "Click the corners of all that the animal can reach, walls included";
     if (this.edited && !this.clicks.length) return "Rename the zone, or click to draw it anew";
     if (!this.isCircle)
       return this.isWhole ? "Click more corners, or type a name and press Enter" : "Click the zone's corners in turn";
@@ -43,10 +49,12 @@ export class Zones {
     ];
   }
 
-  begin(edited) {
+  begin(edited, { isArena = false } = {}) {
     this.on.begin(() => {
       this.edited = edited;
-      $("zone-name").value = edited?.name ?? "";
+      this.isArena = isArena;
+      $("zone-name").value = isArena ? "arena" : (edited?.name ?? "");
+      $("zone-name").readOnly = isArena;
       if (edited) $("zone-shape").value = edited.corners ? "polygon" : "circle";
       $("zone-form").hidden = false;
       this.setClicks([]);
@@ -77,9 +85,10 @@ export class Zones {
     while (this.zones.some(({ name }) => name === `zone${number}`)) number += 1;
     const shape = this.clicks.length ? this.shapeOf(this.clicks) : this.edited;
     const zones = [...this.zones];
-    const place = zones.findIndex(({ name }) => name === this.edited?.name);
-    zones[place < 0 ? zones.length : place] = { ...shape, name: $("zone-name").value.trim() || `zone${number}` };
-    if (await this.on.set(zones)) this.close();
+    const place = zones.findIndex((zone) => JSON.stringify(zone) === JSON.stringify(this.edited));
+    const named = { ...shape, name: $("zone-name").value.trim() || `zone${number}` };
+    zones[place < 0 ? zones.length : place] = named;
+    if (await this.on.set(this.isArena ? { arena: named } : { zones })) this.close();
   }
 
   close() {
@@ -89,21 +98,26 @@ export class Zones {
     this.on.changed();
   }
 
-  show(zones, aspect, disabled) {
+  show({ zones, arena }, aspect, disabled) {
     this.zones = zones;
+    this.arena = arena;
     this.aspect = aspect;
     const entry = (zone) => {
-      const edit = () => this.begin(zone);
-      const remove = () => this.on.set(zones.filter((other) => other !== zone));
-      const name = make("button", { disabled, title: "Rename this zone, or draw it anew", press: edit }, zone.name);
-      const cross = make("button", { disabled, ariaLabel: `Remove the zone ${zone.name}`, press: remove }, "✕");
-      return make("li", {}, name, cross);
+      const isArena = zone === arena;
+      const edit = () => this.begin(isArena ? null : zone, { isArena });
+      const remove = () => this.on.set(isArena ? { arena: null } : { zones: zones.filter((other) => other !== zone) });
+      const title = isArena ? "Draw the arena anew" : "Rename this zone, or draw it anew";
+      const name = make("button", { disabled, title, press: edit }, zone.name);
+      const ariaLabel = isArena ? "Remove the arena" : `Remove the zone ${zone.name}`;
+      const cross = make("button", { disabled, ariaLabel, press: remove }, "✕");
+      return make("li", { className: isArena ? "arena" : "" }, name, cross);
     };
-    renew($("zone-list"), [zones, disabled], () => zones.map(entry));
+    renew($("zone-list"), [zones, arena, disabled], () => [arena, ...zones].filter(Boolean).map(entry));
   }
 
   // `place(x, y)` leads from the video to the canvas.
   draw(context, place, pointer) {
+    if (this.arena) drawZone(context, this.arena, place, { isArena: true });
     for (const zone of this.zones) {
       drawZone(context, zone, place);
       const [x, y] = zone.corners?.[0] ?? [zone.centre[0], zone.centre[1] - zone.radius];
@@ -112,24 +126,25 @@ export class Zones {
     }
     if (!this.clicks?.length) return;
     const next = pointer && !this.isWhole ? [[pointer.x, pointer.y]] : [];
-    drawZone(context, this.shapeOf([...this.clicks, ...next]), place);
+    drawZone(context, this.shapeOf([...this.clicks, ...next]), place, { isArena: this.isArena });
     context.fillStyle = COLOUR;
     for (const { x, y } of this.clicks.map((xy) => place(...xy))) context.fillRect(x - 3, y - 3, 6, 6);
   }
 }
 
-export function drawZone(context, { corners, centre, radius }, place) {
+export function drawZone(context, { corners, centre, radius }, place, { isArena = false } = {}) {
   const outline = new Path2D();
   if (corners) {
     for (const { x, y } of corners.map((xy) => place(...xy))) outline.lineTo(x, y);
   } else {
     const { x, y } = place(...centre);
-    outline.arc(x, y, place(centre[0], centre[1] + radius).y - y, 0, 2 * Math.PI);
+    const edge = place(centre[0], centre[1] + radius);
+    outline.arc(x, y, Math.hypot(edge.x - x, edge.y - y), 0, 2 * Math.PI);
   }
   outline.closePath();
   Object.assign(context, { fillStyle: `${COLOUR}18`, strokeStyle: "#0009", lineWidth: 3.5, lineJoin: "round" });
-  context.fill(outline, "evenodd");
+  if (!isArena) context.fill(outline, "evenodd");
   context.stroke(outline);
-  Object.assign(context, { strokeStyle: COLOUR, lineWidth: 1.5 });
+  Object.assign(context, { strokeStyle: isArena ? ARENA_COLOUR : COLOUR, lineWidth: 1.5 });
   context.stroke(outline);
 }

@@ -24,6 +24,7 @@ from retracker.study.project.points import (
 )
 from retracker.study.project.session import Session, SessionClip, Work
 from retracker.study.table.measuring import Measuring
+from retracker.study.videos.clips import Ruler
 
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 # What parsing malformed content may raise.
@@ -88,8 +89,8 @@ def work_of(about: About, clip: SessionClip, tracks: Mapping[int, np.ndarray]) -
     return Work(
         points=points,
         span=range(first, last + 1),
-        ruler=clip.ruler(**about["ruler"]) if about["ruler"] else None,
-        measuring=Measuring().updated(about.get("measuring", {}), points),
+        ruler=Ruler.of(**about["ruler"]) if about["ruler"] else None,
+        measuring=Measuring.stored(about.get("measuring", {}), points),
         exchanges=tuple(Exchange(index(t), dict(partners)) for t, partners in about.get("exchanges", ())),
     )
 

@@ -19,10 +19,13 @@ from retracker.study.project.sessions import MAX_SESSIONS
 from retracker.study.project.store import rename_points
 from retracker.study.project.workspace import Workspace
 from retracker.study.review.reviewed import restore_record
-from retracker.study.table.measuring import Measuring
+from retracker.study.table.cameras import Cameras
+from retracker.study.table.video_setups import VideoSetup
 from retracker.study.videos.clips import ListedVideo
 from retracker.study.videos.following import follow_videos
 from retracker.study.videos.importing import contents_of, import_labels
+
+WITH_CAMERAS = 7  # the first version of projects whose videos share a setup
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +70,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     if saved.exists():
         is_whole, on_saved = _open_saved(workspace, saved)
         remarks += on_saved
-    is_restored = saved.exists() and _restore_from_copies(workspace, saved)
+    returned = _restore_from_copies(workspace, saved) if saved.exists() else []
     if (spare := spare_of(saved)).exists():
         advice = f"if it is the latest one, end the app and rename it to {saved.name}"
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
@@ -82,7 +85,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     if not any(one.is_loaded for one in workspace.sessions):
         raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
     autosave = Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole)
-    if is_restored:  # the commands do not read the copies
+    if returned:  # the commands do not read the copies
         autosave.mark_unsaved()
     return autosave, remarks
 
@@ -123,6 +126,8 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
         project = Project(saved, str(saved))
         workspace.open_shared(project)
         missing = _open_study(workspace, project) if project.study else workspace.open_videos(project)[1]
+        if project.version < WITH_CAMERAS:
+            Cameras(workspace).unite_copies()
     except UNREADABLE as error:
         cause = error if isinstance(error, UserError) else f"{saved}: is damaged"
         raise ValueError(f"{cause}; to start without it, move it to another folder") from error
@@ -135,14 +140,16 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
     return bool(project.study) and not missing, remarks
 
 
-def _restore_from_copies(workspace: Workspace, saved: Path) -> bool:
-    """Give the videos that were missing or closed their work again. Return whether there were any."""
-    num_used = sum(one.is_used for one in workspace.sessions)
+def _restore_from_copies(workspace: Workspace, saved: Path) -> list[Session]:
+    """Give the videos that were missing or closed their work again, and return them."""
+    used = {one for one in workspace.sessions if one.is_used}
     for copy in copies_of(saved):
         with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
             for video in Project(copy, copy.name).videos():
                 _take_from_copy(workspace, video)
-    return sum(one.is_used for one in workspace.sessions) > num_used
+    returned = [one for one in workspace.sessions if one.is_used and one not in used]
+    Cameras(workspace).catch_up(returned)
+    return returned
 
 
 def _open_study(workspace: Workspace, project: Project) -> list[str]:
@@ -172,7 +179,7 @@ def _withhold_labels(workspace: Workspace, saved: Path) -> None:
         successor = by_name.get(video.about["film"]["name"])
         if successor and not video.is_of(successor.video.path) and any(workspace.keys_of(video)):
             with suppress(UserError):  # only a video of which nothing is saved imports labels
-                workspace.store.set_setup(successor, None, Measuring())
+                workspace.store.set_setup(successor, VideoSetup())
 
 
 def _list_by_path(workspace: Workspace, video: Project) -> Session | None:

@@ -127,6 +127,12 @@ def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: Session
 
 def least_version(work: Work) -> int:
     """The oldest version that holds all of the work, so that older releases open what they can."""
+    chosen = work.measuring
+    has_united_zones = len({zone.name for zone in chosen.zones}) < len(chosen.zones)
+    has_crossing = any(getattr(zone, "may_cross", False) for zone in chosen.zones)
+    has_rules = (chosen.arena, chosen.trial, chosen.rest, chosen.min_confidence) != (None,) * 4
+    if has_united_zones or has_crossing or has_rules or chosen.camera:
+        return 7
     if work.measuring.zones or work.measuring.distances:
         return 6
     points = work.points.values()
@@ -164,7 +170,7 @@ class Project:
             if archive.getinfo(ABOUT).file_size > MAX_ABOUT_BYTES:
                 raise ValueError("its description is too long")
             self.about = json.loads(archive.read(ABOUT))
-            version = index(self.about["version"])
+            self.version = version = index(self.about["version"])
         if version > VERSION:
             raise UserError(f"{name}: was saved by a newer ReTracker (version {version} of the format)")
         with self._reading():

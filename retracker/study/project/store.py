@@ -18,8 +18,9 @@ from retracker.study.project.points import TRACK, Kind, UserError, naming
 from retracker.study.project.project_file import Project, is_in_place
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
-from retracker.study.table.measuring import Measuring
-from retracker.study.videos.clips import Ruler, SessionClip
+from retracker.study.table.placements import Camera
+from retracker.study.table.video_setups import VideoSetup
+from retracker.study.videos.clips import SessionClip
 from retracker.study.videos.output_names import HIDDEN
 
 SHARED = ("format", "version", "settings", "others", "scheme", "detector", "study")  # by a project's videos
@@ -55,22 +56,51 @@ class Store:
         for name in replaced:
             host.remove(self._file(name))
 
-    def setup_of(self, session: Session) -> tuple[Ruler | None, Measuring]:
+    def setup_of(self, session: Session) -> VideoSetup:
         """Tell how a video is measured, without loading it."""
         with session.lock:
-            if not session.is_used:
-                return None, Measuring()
-            work = without_tracks(session).work
-        return work.ruler, work.measuring
+            if session.is_loaded:
+                return VideoSetup(session.work.ruler, session.work.measuring)
+            return VideoSetup.stored(session.stored or {})
 
-    def set_setup(self, session: Session, ruler: Ruler | None, measuring: Measuring) -> None:
-        """Change how a video is measured, without loading it."""
+    def camera_of(self, session: Session) -> Camera | None:
+        """As ``setup_of``, but quick enough to be asked of all videos."""
         with session.lock:
             if session.is_loaded:
-                session.edit(ruler=ruler, measuring=measuring)
+                return session.work.measuring.camera
+            camera = (session.stored or {}).get("measuring", {}).get("camera")
+        return Camera.from_json(camera) if camera else None
+
+    def pixel_aspect_of(self, session: Session) -> float:
+        stored = session.stored and session.stored["film"].get("pixel_aspect")
+        return float(stored or session.clip.pixel_aspect)
+
+    def set_setup(self, session: Session, setup: VideoSetup) -> None:
+        """Change how a video is measured, without loading it. That is no edit of its own, to be undone."""
+        ruler, measuring = setup
+        shared = setup.shared | {"camera": setup.camera}
+        with session.lock:
+            if session.is_loaded:
+                session.rewrite(
+                    lambda work: replace(work, ruler=ruler, measuring=replace(work.measuring, **shared))
+                )
             else:
-                setup = {"ruler": ruler and ruler._asdict(), "measuring": measuring.to_json()}
-                session.stored = (session.stored or self.blank(session)) | setup
+                described = {"ruler": ruler and ruler._asdict(), "measuring": measuring.to_json()}
+                session.stored = (session.stored or self.blank(session)) | described
+
+    def set_camera(self, session: Session, camera: Camera | None) -> None:
+        """Change only with whom a setup is shared, so that its earlier changes can still be undone."""
+
+        def changed(work: Work) -> Work:
+            own = work.measuring.camera
+            kept = replace(camera, dragged=own.dragged) if camera and own else camera
+            return replace(work, measuring=replace(work.measuring, camera=kept))
+
+        with session.lock:
+            if session.is_loaded:
+                session.rewrite(changed)
+            else:
+                self.set_setup(session, self.setup_of(session).with_camera(camera))
 
     def take(self, session: Session, video: Project) -> None:
         """Give an unused session what a study's project says of its video, without loading it."""

@@ -1,28 +1,161 @@
-"""One setup for all videos of a camera."""
+"""One setup for all videos of a camera, in the browser app: sharing it, changing it, and placing it."""
 
-from contextlib import suppress
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from http import HTTPStatus
+from secrets import token_hex
+from threading import RLock
 
 from retracker.study.project.points import UserError
 from retracker.study.project.session import Session
 from retracker.study.project.store import size_of
 from retracker.study.project.workspace import Workspace
+from retracker.study.table.placements import UNMOVED, Camera, Placement, Placing
+from retracker.study.table.placer import Placer
+from retracker.study.table.table_setups import PLACING
+from retracker.study.table.video_setups import OF_A_CAMERA, PLACED, VideoSetup
 
-# What belongs to a setup besides the scale: fields of ``Measuring``, and what the user is told.
-OF_A_CAMERA = {"axes": "axes", "fps": "frame rate", "smoothing": "smoothing", "zones": "zones"}
+SAME_SHAPE = 0.01  # a smaller copy's sides are rounded
 
 
-def same_camera(workspace: Workspace, session: Session, pattern: str) -> list[Session]:
-    """Find the other videos of this frame size whose names, with their folders, contain some text."""
-    size = session.clip.size
-    others = []
-    for other in workspace.sessions:
-        is_named = other is not session and pattern.casefold() in other.video.name.casefold()
-        with suppress(UserError):  # it cannot be read
-            if is_named and size_of(other) == size:
-                others.append(other)
-    return others
+class Cameras:
+    """Keeps the videos that share a setup alike. Call it without the lock of a session."""
+
+    def __init__(self, workspace: Workspace) -> None:
+        self._sessions = workspace.sessions
+        self._store = workspace.store
+        self._lock = RLock()
+        self.placer = Placer(workspace.results.folder / PLACING)
+
+    def alike(self, session: Session, pattern: str, *, of_any_size: bool) -> list[Session]:
+        """Find the other videos of this frame size, or shape, whose paths in the study have some text."""
+        height, width = session.clip.size
+        others = []
+        for other in self._sessions:
+            if other is not session and pattern.casefold() in other.video.name.casefold():
+                with suppress(UserError):  # it cannot be read
+                    size = size_of(other)
+                    has_shape = abs(size[1] * height / (size[0] * width) - 1) < SAME_SHAPE
+                    others += [other] if size == (height, width) or (of_any_size and has_shape) else []
+        return others
+
+    def copy_scale(self, session: Session, others: list[Session]) -> None:
+        """Give others only the scale and the axes that a video has, which programs for 0.6.0 expect."""
+        ruler, measuring = self._store.setup_of(session)
+        with self._lock:
+            for other in others:
+                own_ruler, own = self._store.setup_of(other)
+                own = replace(own, axes=measuring.axes or own.axes, camera=None)
+                self._store.set_setup(other, VideoSetup(ruler or own_ruler, own))
+
+    def share(self, session: Session, others: list[Session]) -> None:
+        """Let other videos have the setup of this one. Those that have it already keep its place in them."""
+        with self._lock:
+            source = self._store.setup_of(session)
+            if (camera := source.camera) is None:
+                camera = Camera(key=token_hex(6), placing=Placing.DRAWN)
+                self._store.set_camera(session, camera)
+            placing = Placing.OFF if camera.placing is Placing.OFF else Placing.WAITING
+            for other in others:
+                own = self._store.setup_of(other).camera
+                if own is None or own.key != camera.key:
+                    self._give(session, other, _guessed(session, camera, other, placing))
+
+    @contextmanager
+    def editing(self, session: Session, *, for_camera: bool) -> Iterator[None]:
+        """Let a change of a shared setup reach the whole camera, or else make the setup this video's own."""
+        before = self._store.setup_of(session)
+        yield
+        after = self._store.setup_of(session)
+        is_same = (after.ruler, after.shared) == (before.ruler, before.shared)
+        if (
+            after.camera is None or after.camera != before.camera or is_same
+        ):  # the second, if a drag is undone
+            return
+        with self._lock:
+            if not for_camera or after.measuring.followed:
+                self.detach(session)
+                return
+            for other, camera in self._sharing(session).items():
+                self._give(session, other, camera)
+
+    def detach(self, session: Session) -> None:
+        self._store.set_camera(session, None)
+
+    def drag(self, session: Session, step: Placement | None) -> None:
+        """Move the whole setup in this video alone, as an edit; None takes back all dragging."""
+        with session.lock:
+            setup = VideoSetup(session.work.ruler, session.work.measuring)
+            camera = setup.camera or Camera(key="", placing=Placing.OFF)
+            dragged = replace(camera, dragged=UNMOVED if step is None else step.after(camera.dragged))
+            moved = setup.with_camera(camera).moved_to(dragged, float(session.clip.pixel_aspect))
+            ruler, measuring = moved if setup.camera else moved.with_camera(None)
+            session.edit(ruler=ruler, measuring=measuring)
+
+    def set_placing(self, session: Session, *, is_on: bool) -> None:
+        """Start again from where the setup lies in this video. Those in which it was dragged keep that."""
+        with self._lock:
+            if (camera := self._store.setup_of(session).camera) is None:
+                raise UserError("this video shares its setup with no other", HTTPStatus.CONFLICT)
+            self._store.set_camera(session, replace(camera, placing=Placing.DRAWN if is_on else Placing.OFF))
+            for other, own in self._sharing(session).items():
+                if own.dragged == UNMOVED:
+                    own = _guessed(session, camera, other, Placing.WAITING if is_on else Placing.OFF)
+                else:  # it is not compared with others any more
+                    own = replace(own, placing=Placing.LOST if is_on else Placing.OFF)
+                self._give(session, other, own)
+
+    def place(self, session: Session) -> None:
+        """Find where the setup lies in a video that waits for that. It waits on if a video cannot be read."""
+        waiting = self._store.setup_of(session)
+        if waiting.camera is None or waiting.camera.placing is not Placing.WAITING:
+            return
+        others = [(other.video.path, camera) for other, camera in self._sharing(session).items()]
+        with suppress(ValueError, OSError):
+            aspect = float(session.clip.pixel_aspect)
+            found = waiting.placed(session.video.path, others, self.placer, aspect).camera
+            with self._lock, session.lock:  # matching takes seconds, in which the setup may have changed
+                if (
+                    found not in (None, waiting.camera)
+                    and self._store.setup_of(session).camera == waiting.camera
+                ):
+                    self._give(session, session, found)
+
+    def unite_copies(self) -> None:
+        """Make one setup of the equal copies that release 0.7.0 has stored. It stays where it is in each."""
+        copies = defaultdict(list)
+        for session in (one for one in self._sessions if one.is_used):
+            setup = self._store.setup_of(session)
+            is_in_pixels = setup.ruler or setup.measuring.zones or setup.measuring.axes
+            if is_in_pixels and setup.camera is None and not setup.measuring.followed:
+                copies[size_of(session), setup.ruler, *setup.shared.values()].append(session)
+        for sessions in (sessions for sessions in copies.values() if len(sessions) > 1):
+            camera = Camera(key=token_hex(6), placing=Placing.OFF)
+            for session in sessions:
+                self._store.set_camera(session, camera)
+
+    def catch_up(self, returned: Collection[Session]) -> None:
+        """Give videos that were missing or closed what has become of their camera's setup."""
+        for session in returned:
+            source = next((other for other in self._sharing(session) if other not in returned), None)
+            if source is not None and (camera := self._store.setup_of(session).camera):
+                self._give(source, session, camera)
+
+    def _sharing(self, session: Session) -> dict[Session, Camera]:
+        """Find the other videos of a camera."""
+        own = self._store.camera_of(session)
+        cameras = {one: self._store.camera_of(one) for one in self._sessions if own and one is not session}
+        return {one: camera for one, camera in cameras.items() if own and camera and camera.key == own.key}
+
+    def _give(self, source: Session, target: Session, camera: Camera) -> None:
+        moved = self._store.setup_of(source).moved_to(camera, self._store.pixel_aspect_of(source))
+        with target.lock:
+            own = self._store.setup_of(target).measuring
+            self._store.set_setup(
+                target, VideoSetup(moved.ruler, replace(own, **moved.shared, camera=camera))
+            )
 
 
 def shared_settings(session: Session) -> list[str]:
@@ -31,27 +164,15 @@ def shared_settings(session: Session) -> list[str]:
     if work.measuring.followed:
         raise UserError("an origin that follows a point belongs to its own video", HTTPStatus.CONFLICT)
     names = ["scale"] if work.ruler else []
-    names += [name for field, name in OF_A_CAMERA.items() if getattr(work.measuring, field)]
+    names += [name for field, name in OF_A_CAMERA.items() if getattr(work.measuring, field) not in (None, ())]
     if not names:
         advice = "set them here first, or press this button in a video that has them"
         raise UserError(f"this video has neither a scale nor axes nor zones: {advice}", HTTPStatus.CONFLICT)
     return names
 
 
-def share_setup(workspace: Workspace, session: Session, others: list[Session], *, whole: bool) -> None:
-    """Give other videos the setup of one, without loading them.
-
-    The page copies it ``whole``, so that all are measured alike. Otherwise they get only its scale and its
-    axes, if it has them, which programs that were written for 0.6.0 expect.
-    """
-    work = session.work
-    settings = {field: getattr(work.measuring, field) for field in OF_A_CAMERA}
-    if not whole:
-        settings = {"axes": work.measuring.axes} if work.measuring.axes else {}
-    for other in others:
-        other.check_idle()
-    for other in others:
-        with other.lock:
-            own_ruler, own = workspace.store.setup_of(other)
-            ruler = work.ruler if work.ruler or whole else own_ruler
-            workspace.store.set_setup(other, ruler, replace(own, **settings))
+def _guessed(source: Session, camera: Camera, target: Session, placing: Placing) -> Camera:
+    """Put a setup into another video as if only the size of the frames differed."""
+    resized = Placement(size_of(target)[0] / size_of(source)[0])
+    found = camera.found if camera.placing in PLACED else camera.placement
+    return Camera(key=camera.key, placing=placing, found=resized.after(found))

@@ -7,7 +7,9 @@ from typing import Any
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, checked_smoothing
 from retracker.study.project.points import UserError
-from retracker.study.table.zones import Zone, zones_from_json
+from retracker.study.table.placements import Camera
+from retracker.study.table.rules import Rest, Trial, checked_confidence
+from retracker.study.table.zones import Zone, with_crossing_allowed, zone_json, zones_from_json
 
 MAX_ANGLES = 12
 MAX_DISTANCES = 12
@@ -23,16 +25,30 @@ class Measuring:
     fps: float | None = None  # at which the video was filmed
     zones: tuple[Zone, ...] = ()
     distances: tuple[tuple[int, ...], ...] = ()  # the keys of each pair of points
+    arena: Zone | None = None
+    trial: Trial | None = None
+    rest: Rest | None = None
+    min_confidence: float | None = None
+    camera: Camera | None = None  # whose setup this video shares
+
+    @staticmethod
+    def stored(about: Mapping[str, Any], keys: Collection[int]) -> "Measuring":
+        """Read what a project holds. Raises UserError, or for a damaged camera one of ``UNREADABLE``."""
+        zones = list(map(with_crossing_allowed, about.get("zones", ())))
+        camera = Camera.from_json(about["camera"]) if about.get("camera") else None
+        return replace(Measuring().updated({**about, "zones": zones}, keys), camera=camera)
 
     def to_json(self) -> dict[str, Any]:
-        return asdict(self)
+        shapes = {"zones": list(map(zone_json, self.zones)), "arena": self.arena and zone_json(self.arena)}
+        return asdict(self) | shapes | {"camera": self.camera and self.camera.to_json()}
 
     def updated(self, changes: Mapping[str, Any], keys: Collection[int]) -> "Measuring":
-        """A copy with the fields that a request or a project holds. Raises UserError for an invalid one.
+        """A copy with the fields of a request, but for the camera. Raises UserError for an invalid one.
 
         ``keys`` are those of the points that there are.
         """
         given = self.to_json() | dict(changes)
+        cut_off = given["min_confidence"]
         try:
             return Measuring(
                 axes=None if given["axes"] is None else _axes(given["axes"], keys),
@@ -41,13 +57,17 @@ class Measuring:
                 fps=None if given["fps"] is None else check_fps(_number(given["fps"], "fps")),
                 zones=zones_from_json(given["zones"]),
                 distances=_distances(given["distances"], keys),
+                arena=None if given["arena"] is None else zones_from_json([given["arena"]])[0],
+                trial=None if given["trial"] is None else Trial(**given["trial"]),
+                rest=None if given["rest"] is None else Rest(**given["rest"]),
+                min_confidence=None if cut_off is None else checked_confidence(cut_off),
+                camera=self.camera,
             )
         except ValueError as error:
             raise UserError(str(error)) from error
         except (TypeError, KeyError, OverflowError) as error:
-            raise UserError(
-                "expected axes with origin, tilt and flip_y, and angles as lists of ids"
-            ) from error
+            expected = "axes with origin, tilt and flip_y, angles as lists of ids, and a trial or a rest"
+            raise UserError(f"expected {expected} with start_s, duration_s or speed") from error
 
     def among(self, keys: Collection[int]) -> "Measuring":
         """A copy without the angles, the distances and the axes that have lost a point."""

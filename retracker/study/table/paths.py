@@ -4,7 +4,7 @@ Places are complex numbers x + iy in square pixels, and NaN where they are not k
 """
 
 import numpy as np
-from jaxtyping import Bool, Complex, Float
+from jaxtyping import Bool, Complex, Float, Int
 from scipy.signal import savgol_filter
 
 from retracker.results.animals import centres_of, lengths_of
@@ -17,10 +17,17 @@ LEAST_MOVE_OF_BODY = 0.05  # a detector sees a scaled crop, so its noise grows w
 LEAST_MOVE_OF_ROUGHNESS = 4
 EXIT_MOVES = 2  # least moves from a zone's border: jitter reaches to both sides of a resting animal
 LEAST_WHOLE_SHARE = 0.05  # of the frames with an animal must show all the parts that make its centre
+# In body lengths. The first is what a sprint covers in a frame of an ordinary video.
+LEAST_LEAP, SPRINT_PER_S, UNSEEN_WALK_PER_S = 0.5, 15, 2
+LEAP_NEIGHBOURS = 3  # steps on either side, of which one may be a leap, too
+MAX_SMOOTHED_S = 0.3  # by default; a parabola over a longer time cuts the corners of a running animal
+SPEED_S = 0.2  # over which a speed is compared with that of rest; jitter dominates a shorter time
+MAX_COMPARED = 2000  # poses, from which the ends of a body are found
 ROUNDING_S = 1e-6
 
 Places = Complex[np.ndarray, " T"]
 Poses = Complex[np.ndarray, "T P"]
+Runs = list[list[int]]  # the start and the stop of each
 
 
 def without_doubtful(
@@ -44,13 +51,23 @@ def parts_seen_together(poses: Poses) -> Bool[np.ndarray, " P"]:
     return is_chosen
 
 
-def body_centre(poses: Poses) -> Places:
-    """Find the mean of all parts, hidden ones included: that of the visible ones jumps when a part hides.
+def body_ends(poses: Poses) -> Int[np.ndarray, " 2"]:
+    """Find the two parts that are usually farthest apart."""
+    whole = poses[np.isfinite(poses).all(1)]
+    whole = whole[:: 1 + len(whole) // MAX_COMPARED]
+    if not len(whole):
+        return np.array([0, poses.shape[1] - 1])
+    distances = np.array([np.median(abs(whole - part[:, None]), axis=0) for part in whole.T])
+    return np.sort(np.unravel_index(distances.argmax(), distances.shape))
+
+
+def body_centre(poses: Poses, parts: Int[np.ndarray, " K"]) -> Places:
+    """Find the mean of some parts, hidden ones included: that of the visible ones jumps when a part hides.
 
     The body's shape is interpolated between the frames that show all of it, and laid onto the visible parts.
     """
     is_seen = np.isfinite(poses)
-    centre = poses.mean(1)
+    centre = poses[:, parts].mean(1)
     whole = np.flatnonzero(is_seen.all(1))
     rows = np.flatnonzero(is_seen.any(1))
     if len(whole) in (0, len(rows)):
@@ -73,31 +90,61 @@ def body_centre(poses: Poses) -> Places:
     return centre
 
 
-def least_move(poses: Poses, places: Places) -> float:
+def body_length(poses: Poses) -> float:
+    """Find the usual length of a body in pixels; 0 if no two of its parts are seen together."""
+    return float(np.median(lengths_of(poses)))
+
+
+def least_move(places: Places, body_px: float) -> float:
     """Find the distance in pixels below which the moves of this path count as jitter."""
-    usual = max(LEAST_MOVE_PX, LEAST_MOVE_OF_BODY * float(np.median(lengths_of(poses))))
+    usual = max(LEAST_MOVE_PX, LEAST_MOVE_OF_BODY * body_px)
     roughness = abs(np.diff(places, 3))  # a smooth motion has hardly any third difference
     if np.isnan(roughness).all():
         return usual
     return min(usual, LEAST_MOVE_OF_ROUGHNESS * float(np.nanmean(roughness)))
 
 
-def bridged(places: Places, times: Float[np.ndarray, " T"]) -> Places:
-    """Fill each short gap with a straight line."""
+def leaps(places: Places, times: Float[np.ndarray, " T"], body_px: float) -> Bool[np.ndarray, " T"]:
+    """Mark where the path arrives by a step that is far longer than its speed before and after explains."""
+    is_leap = np.zeros(len(places), bool)
+    known = np.flatnonzero(np.isfinite(places))
+    if len(known) < 3:
+        return is_leap
+    lengths = abs(np.diff(places[known]))
+    seconds = np.diff(times[known])
+    gap_s = times[known[1:]] - times[known[:-1] + 1]
+    reach = body_px * (np.maximum(LEAST_LEAP, SPRINT_PER_S * (seconds - gap_s)) + UNSEEN_WALK_PER_S * gap_s)
+    steps = np.flatnonzero((lengths > reach) & (gap_s <= MAX_GAP_S + ROUNDING_S))
+
+    speeds = np.pad(lengths / seconds.clip(min=ROUNDING_S), LEAP_NEIGHBOURS, mode="reflect")
+    neighbours = steps[:, None] + np.arange(LEAP_NEIGHBOURS)
+    before = np.median(speeds[neighbours], axis=1)
+    after = np.median(speeds[neighbours + LEAP_NEIGHBOURS + 1], axis=1)
+    is_leap[known[steps + 1]] = lengths[steps] > reach[steps] + (before + after) * seconds[steps]
+    return is_leap
+
+
+def bridged(
+    places: Places, times: Float[np.ndarray, " T"], is_leap: Bool[np.ndarray, " T"] | None = None
+) -> Places:
+    """Fill each short gap with a straight line, unless it ends in a leap."""
     known = np.flatnonzero(np.isfinite(places))
     if len(known) < 2:
         return places
     gap_s = times[known[1:]] - times[known[:-1] + 1]
-    rows = known[0] + np.flatnonzero(np.repeat(gap_s <= MAX_GAP_S + ROUNDING_S, np.diff(known)))
+    is_bridged = gap_s <= MAX_GAP_S + ROUNDING_S
+    if is_leap is not None:
+        is_bridged &= ~is_leap[known[1:]]
+    rows = known[0] + np.flatnonzero(np.repeat(is_bridged, np.diff(known)))
     filled = places.copy()
     filled[rows] = np.interp(times[rows], times[known], places[known])
     return filled
 
 
-def smoothed(places: Places, window: int) -> Places:
+def smoothed(places: Places, runs: Runs, window: int) -> Places:
     """Fit a parabola to so many frames around each one, but never across a gap. A mean would cut curves."""
     fitted = places.copy()
-    for start, stop in runs_of(places):
+    for start, stop in runs:
         length = min(window, (stop - start - 1) // 2 * 2 + 1)
         if length > 3:
             run = places[start:stop]
@@ -106,13 +153,13 @@ def smoothed(places: Places, window: int) -> Places:
     return fitted
 
 
-def moves(places: Places, least: float) -> Float[np.ndarray, " T"]:
+def moves(places: Places, runs: Runs, least: float) -> Float[np.ndarray, " T"]:
     """Measure the distance that each frame adds to the path.
 
     A move counts once it leads ``least`` away from the place that counted last, or where the path ends.
     """
     lengths = np.zeros(len(places))
-    for start, stop in runs_of(places):
+    for start, stop in runs:
         counted = complex(places[start])
         for row, place in enumerate(places[start + 1 : stop].tolist(), start):
             length = abs(place - counted)
@@ -122,9 +169,39 @@ def moves(places: Places, least: float) -> Float[np.ndarray, " T"]:
     return lengths
 
 
-def runs_of(places: Places) -> list[list[int]]:
-    """Find the start and the stop of each run of known places."""
-    return np.flatnonzero(np.diff(np.isfinite(places), prepend=False, append=False)).reshape(-1, 2).tolist()
+def speeds(places: Places, runs: Runs, times: Float[np.ndarray, " T"]) -> Float[np.ndarray, " T"]:
+    """Measure the speed in pixels a second from each frame to the next, but over ``SPEED_S`` at least."""
+    measured = np.full(len(places), np.nan)
+    for start, stop in runs:
+        own = times[start:stop]
+        if len(own) > 1:
+            step_s = np.diff(own, append=2 * own[-1] - own[-2])
+            margin_s = (SPEED_S - step_s).clip(min=0) / 2
+            last = (own + step_s + margin_s).clip(max=own[-1])
+            first = np.minimum(own - margin_s, last - step_s).clip(min=own[0])
+            moved = np.interp(last, own, places[start:stop]) - np.interp(first, own, places[start:stop])
+            measured[start:stop] = abs(moved) / (last - first).clip(min=ROUNDING_S)
+    return measured
+
+
+def runs_of(places: Places, is_leap: Bool[np.ndarray, " T"]) -> Runs:
+    """Find the runs of known places. A leap begins a new one."""
+    is_known = np.isfinite(places)
+    is_joined = is_known[:-1] & is_known[1:] & ~is_leap[1:]
+    starts = np.flatnonzero(is_known & ~np.insert(is_joined, 0, values=False))
+    stops = 1 + np.flatnonzero(is_known & ~np.append(is_joined, values=False))
+    return np.column_stack([starts, stops]).tolist()
+
+
+def lasting(
+    holds: Bool[np.ndarray, " T"], bounds: Float[np.ndarray, " B"], least_s: float
+) -> Bool[np.ndarray, " T"]:
+    """Keep the frames in which something holds for so long. ``bounds`` are the times that enclose them."""
+    starts, stops = np.flatnonzero(np.diff(holds, prepend=False, append=False)).reshape(-1, 2).T
+    is_long = bounds[stops] - bounds[starts] >= least_s - ROUNDING_S
+    kept = holds.copy()
+    kept[holds] = np.repeat(is_long, stops - starts)
+    return kept
 
 
 def entries(from_zone: Float[np.ndarray, " T"], least: float) -> Bool[np.ndarray, " T"]:

@@ -1,11 +1,17 @@
 """Where a camera's setup lies in one video."""
 
-from cmath import phase
-from dataclasses import dataclass
+from cmath import isfinite, phase
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from math import degrees
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
+
+from retracker.media.units import Axes
+
+MAX_ZOOM = 1000
 
 Places = TypeVar("Places", complex, np.ndarray)
 
@@ -16,6 +22,18 @@ class Placement:
 
     factor: complex = 1  # turns and zooms about the upper-left corner
     shift: complex = 0
+
+    @staticmethod
+    def from_json(numbers: Sequence[float]) -> "Placement":
+        """Read the factor and the shift, each as two numbers. Raises ValueError or TypeError."""
+        real, imag, x, y = numbers
+        factor, shift = complex(real, imag), complex(x, y)
+        if not (1 / MAX_ZOOM < abs(factor) < MAX_ZOOM and isfinite(shift)):
+            raise ValueError(f"placement: expected a factor and a shift, got {numbers}")
+        return Placement(factor, shift)
+
+    def to_json(self) -> list[float]:
+        return [self.factor.real, self.factor.imag, self.shift.real, self.shift.imag]
 
     def __call__(self, places: Places) -> Places:
         return self.factor * places + self.shift
@@ -29,6 +47,18 @@ class Placement:
         """Counter-clockwise, as the picture is seen."""
         return -degrees(phase(self.factor))
 
+    def of_position(self, xy: Sequence[float | int], pixel_aspect: float) -> tuple[float, float]:
+        """Place a position that is given in pixels of the video."""
+        place = self(complex(xy[0] * pixel_aspect, xy[1]))
+        return place.real / pixel_aspect, place.imag
+
+    def of_axes(self, axes: Axes, pixel_aspect: float) -> Axes:
+        if isinstance(axes.origin, str | int):  # it follows a point
+            return axes
+        return replace(
+            axes, origin=self.of_position(axes.origin, pixel_aspect), tilt=axes.tilt + self.turn_deg
+        )
+
     def after(self, first: "Placement") -> "Placement":
         return Placement(self.factor * first.factor, self(first.shift))
 
@@ -37,3 +67,39 @@ class Placement:
 
 
 UNMOVED = Placement()
+
+
+class Placing(StrEnum):
+    """How far a video has come with finding its setup's place."""
+
+    DRAWN = "drawn"  # the setup was made in this one
+    WAITING = "waiting"
+    UNMOVED = "unmoved"
+    MOVED = "moved"
+    LOST = "lost"  # its picture does not match
+    OFF = "off"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Camera:
+    """Which setup a video shares, and how that lies in it."""
+
+    key: str
+    placing: Placing
+    found: Placement = (
+        UNMOVED  # from the camera's first picture; until it is found, by the sizes of the frames
+    )
+    dragged: Placement = UNMOVED  # from there, by the user
+
+    @staticmethod
+    def from_json(about: Mapping[str, Any]) -> "Camera":
+        found, dragged = Placement.from_json(about["found"]), Placement.from_json(about["dragged"])
+        return Camera(key=str(about["key"]), placing=Placing(about["placing"]), found=found, dragged=dragged)
+
+    def to_json(self) -> dict[str, Any]:
+        placements = {"found": self.found.to_json(), "dragged": self.dragged.to_json()}
+        return {"key": self.key, "placing": self.placing, **placements}
+
+    @property
+    def placement(self) -> Placement:
+        return self.dragged.after(self.found)

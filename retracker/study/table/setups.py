@@ -1,12 +1,13 @@
 """A camera's setup: all that measuring needs to know of a video besides its tracks."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from os import PathLike
 
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, Scale, checked_smoothing
-from retracker.study.table.measuring import Measuring
+from retracker.study.table.placements import UNMOVED, Placement
+from retracker.study.table.rules import Rest, Trial, checked_confidence
 from retracker.study.table.zones import Zone, checked_zones
 
 
@@ -19,7 +20,14 @@ class Setup:
         axes: The coordinate system. The default starts at the lower-left corner, with y pointing up.
         fps: The rate at which the camera filmed, if the times of the tracks are missing or wrong.
         smoothing: As for ``measure``. A path is fitted to twice as many frames, less one.
-        zones: Each a ``Polygon`` or a ``Circle``.
+        zones: Each a ``Polygon`` or a ``Circle``. Those of one name are one zone.
+        arena: A ``Polygon`` or a ``Circle``, outside which a position counts as not seen.
+        trial: Which part of each video is measured. The default is all of it.
+        rest: If given, each row has the time at rest.
+        min_confidence: The likelihood below which a position of DeepLabCut or SLEAP counts as not seen. The
+            default is 0.6.
+        video: The video that the pixels of this setup are of. If given, the setup is placed in each of the
+            others by matching their backgrounds, and so follows a camera that has moved.
     """
 
     scale: Scale | None = None
@@ -27,6 +35,11 @@ class Setup:
     fps: float | int | None = None
     smoothing: int | None = None
     zones: Sequence[Zone] = ()
+    arena: Zone | None = None
+    trial: Trial | None = None
+    rest: Rest | None = None
+    min_confidence: float | int | None = None
+    video: str | PathLike | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "zones", checked_zones(self.zones))
@@ -34,6 +47,8 @@ class Setup:
             object.__setattr__(self, "smoothing", checked_smoothing(self.smoothing))
         if self.fps is not None:
             check_fps(self.fps)
+        if self.min_confidence is not None:
+            checked_confidence(self.min_confidence)
 
 
 def overridden(setup: Setup, stated: Setup) -> Setup:
@@ -41,23 +56,29 @@ def overridden(setup: Setup, stated: Setup) -> Setup:
     pixel_aspect = setup.scale.pixel_aspect if setup.scale else 1
     if stated.scale and stated.scale.pixel_aspect == 1 != pixel_aspect:
         raise ValueError(f"the given scale is for square pixels, but the pixel aspect is {pixel_aspect:.4g}")
-    return Setup(**vars(setup) | {name: value for name, value in vars(stated).items() if value})
+    return replace(setup, **{name: value for name, value in vars(stated).items() if value not in (None, ())})
 
 
-def stored_setup(about: Mapping[str, Any], pixel_aspect: float) -> Setup:
-    """Read the setup from what a project of the browser app says of a video."""
-    # A result may number its points otherwise than the app does, so their names come first.
-    names = {point["id"]: point["name"] or point["id"] for point in about.get("points", ())}
-    measuring = Measuring().updated(about.get("measuring", {}), names)
-    scale = None
-    if about.get("ruler"):
-        scale = Scale.between(**about["ruler"], pixel_aspect=pixel_aspect)
-    elif pixel_aspect != 1:
-        scale = Scale(unit_per_px=1.0, unit="px", pixel_aspect=pixel_aspect)
+def shapes_of(setup: Setup) -> list[Zone]:
+    return [*setup.zones, setup.arena] if setup.arena else list(setup.zones)
 
-    axes = measuring.axes
-    if axes is not None and isinstance(axes.origin, int):
-        axes = replace(axes, origin=names[axes.origin])
-    return Setup(
-        scale=scale, axes=axes, fps=measuring.fps, smoothing=measuring.smoothing, zones=measuring.zones
+
+def is_in_pixels(setup: Setup) -> bool:
+    """Tell whether a setup holds only for one picture."""
+    has_scale = setup.scale is not None and setup.scale.unit != "px"
+    return has_scale or bool(shapes_of(setup)) or setup.axes is not None
+
+
+def placed_setup(setup: Setup, placement: Placement, pixel_aspect: float) -> Setup:
+    if placement == UNMOVED:
+        return setup
+    scale = setup.scale
+    if scale is not None and scale.unit != "px":
+        scale = replace(scale, unit_per_px=scale.unit_per_px / placement.zoom)
+    return replace(
+        setup,
+        scale=scale,
+        axes=setup.axes and placement.of_axes(setup.axes, pixel_aspect),
+        zones=[zone.placed(placement, pixel_aspect) for zone in setup.zones],
+        arena=setup.arena and setup.arena.placed(placement, pixel_aspect),
     )

@@ -1,151 +1,30 @@
-"""One video's rows in the tables of a study: a summary of each animal, and all positions."""
+"""One video's rows in the tables of a study: a summary of each animal, its visits, and all positions."""
 
 import csv
 import io
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
 from math import isnan
 from posixpath import dirname
-from typing import NamedTuple
-from unicodedata import normalize
 
 import numpy as np
-from jaxtyping import Bool, Complex, Float, Int
+from jaxtyping import Bool, Float, Int
 
-from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.records import listed
 from retracker.media.text_tables import escape_formula
-from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
-from retracker.media.units import Axes, Scale, default_smoothing, in_axes, point_index, with_times
+from retracker.media.track_files import frame_numbers, point_parts
+from retracker.media.units import Axes, in_axes
 from retracker.results.review import doubtful_mask
-from retracker.results.tracked_frames import are_stills
 from retracker.study.table import paths
-from retracker.study.table.setups import Setup
-from retracker.types import VideoTracks
+from retracker.study.table.animal_paths import AnimalPath
+from retracker.study.table.recordings import Recording
+from retracker.study.table.zones import zone_distances
 
-CENTRE = "body centre"
 POSITION_COLUMNS = "video folder frame time_s animal part x y unit confidence doubtful".split()
+VISIT_COLUMNS = (
+    "video folder animal part zone visit first_frame last_frame start_s duration_s distance unit".split()
+)
 
 Cell = str | int | float
 Row = dict[str, Cell]
-
-
-@dataclass(frozen=True, kw_only=True)
-class Recording:
-    """The tracks of one video, ready to be measured."""
-
-    name: str  # with its folders within the study
-    tracks: VideoTracks
-    setup: Setup
-    rows: slice  # of the tracks, which are measured
-    times: Float[np.ndarray, " R"]  # s, at which each of these begins, and then that at which the last ends
-    animals: dict[str, dict[str, int]]  # the column of each of their parts
-    origin: int | None  # the column of the point that the origin follows
-
-    @property
-    def scale(self) -> Scale:
-        return self.setup.scale or Scale(unit_per_px=1.0, unit="px")
-
-
-class AnimalPath(NamedTuple):
-    """Where an animal is in each measured frame, and what that rests on."""
-
-    part: str
-    places: Complex[np.ndarray, " T"]  # smoothed, and with short gaps bridged
-    least_move: float  # pixels
-    is_missing: Bool[np.ndarray, " T"]
-    is_doubtful: Bool[np.ndarray, " T"]
-
-
-def recording_of(
-    name: str, tracks: VideoTracks, setup: Setup, span: range | None = None, landmarks: Collection[int] = ()
-) -> Recording:
-    """Prepare the frames of a span; the columns ``landmarks`` belong to no animal. Raises ValueError."""
-    if are_stills(tracks):
-        raise ValueError("unrelated images have no paths")
-    tracks = with_times(evenly_spaced(tracks), setup.fps)
-    if tracks.times is None:
-        raise ValueError("the times of the frames are not known; state their rate (fps)")
-    rows = slice(None)
-    if span is not None:
-        rows = slice(*np.searchsorted(frame_numbers(tracks), [span.start, span.stop]).tolist())
-    times = tracks.times.numpy()[rows]
-    if len(times) < 2:
-        raise ValueError("fewer than two frames are tracked")
-
-    origin = None
-    if setup.axes and isinstance(setup.axes.origin, str | int):
-        origin = point_index(tracks, setup.axes.origin)
-    return Recording(
-        name=name,
-        tracks=tracks,
-        setup=setup,
-        rows=rows,
-        times=np.append(times, times[-1] + np.median(np.diff(times))),
-        animals=_animals(tracks, {*landmarks, origin}),
-        origin=origin,
-    )
-
-
-def _animals(tracks: VideoTracks, landmarks: Collection[int | None]) -> dict[str, dict[str, int]]:
-    """Group the named points into bodies. If no point has a name, each is an animal of its own."""
-    labels = tracks.labels
-    individuals = tracks.individuals or [""] * len(labels)
-    parts = point_parts(tracks)
-    columns = [
-        n for n, individual in enumerate(individuals) if individual != NO_ANIMAL and n not in landmarks
-    ]
-    if not columns:
-        raise ValueError("all points are landmarks")
-    animals: dict[str, dict[str, int]] = defaultdict(dict)
-    for n in [n for n in columns if individuals[n]] or [n for n in columns if parts[n]]:
-        animals[individuals[n]][normalize("NFC", parts[n] or labels[n])] = n
-    return dict(animals) or {labels[n]: {labels[n]: n} for n in columns}
-
-
-def animal_paths(recording: Recording, part: str | None) -> dict[str, AnimalPath]:
-    """Follow one part of each animal, or else its centre. Raises ValueError if no animal has that part."""
-    part = part and normalize("NFC", part)
-    all_parts = [name for parts in recording.animals.values() for name in parts]
-    if part and part not in all_parts:
-        raise ValueError(f"there is no body part {part!r}; the parts are {listed(all_parts)}")
-    places = _visible_places(recording)
-    is_doubtful = doubtful_mask(recording.tracks).numpy()[recording.rows]
-    times = recording.times[:-1]
-    smoothing = recording.setup.smoothing or default_smoothing(recording.tracks.times)
-    window = 2 * smoothing - 1  # as for an acceleration: a parabola through three frames smooths nothing
-
-    followed = {}
-    for animal, parts in recording.animals.items():
-        if part and part not in parts:
-            continue
-        names = np.array([part] if part else list(parts))
-        columns = [parts[name] for name in names]
-        poses = paths.without_doubtful(places[:, columns], is_doubtful[:, columns], times)
-        is_chosen = paths.parts_seen_together(poses)
-        centre = paths.body_centre(poses[:, is_chosen])
-        is_seen = np.isfinite(places[:, columns]) & is_chosen
-        left_out = ", ".join(names[~is_chosen])
-        followed[animal] = AnimalPath(
-            part=part or (f"{CENTRE} without {left_out}" if left_out else CENTRE),
-            places=paths.smoothed(paths.bridged(centre, times), window),
-            least_move=paths.least_move(places[:, list(parts.values())], centre),
-            is_missing=~is_seen.any(1),
-            is_doubtful=(is_doubtful[:, columns] & is_seen).any(1),
-        )
-    return followed
-
-
-def _visible_places(recording: Recording) -> Complex[np.ndarray, "T N"]:
-    """Find the places in square pixels; for a camera that moves, in the first frame that shows the origin."""
-    x, y = np.moveaxis(recording.tracks.tracks[recording.rows].double().numpy(), -1, 0)
-    visible = recording.tracks.visible[recording.rows].numpy()
-    places = np.where(visible, x * recording.scale.pixel_aspect + 1j * y, np.nan)
-    if recording.origin is None:
-        return places
-    origin = places[:, recording.origin]
-    return places - (origin - origin[np.isfinite(origin).argmax()])[:, None]
 
 
 def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: float | None) -> Iterator[Row]:
@@ -157,12 +36,14 @@ def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: f
     companions = {name: path for name, path in followed.items() if name in individuals}
 
     for animal, path in followed.items():
-        columns = {"bin_start_s": bins[starts] * bin_s} if bin_s else {}
+        columns = {"trial_start_s": np.full(len(starts), recording.times[0])} if recording.setup.trial else {}
+        columns |= {"bin_start_s": bins[starts] * bin_s} if bin_s else {}
         with np.errstate(invalid="ignore"):  # a mean over no time is NaN
             columns |= _motion_columns(recording, path, starts)
             columns |= _companion_columns(recording, path, companions, starts) if len(companions) > 1 else {}
         is_measured = columns["measured_s"] > 0
-        for heading, values in _zone_columns(recording, path, starts).items():
+        of_times = _rest_columns(recording, path, starts) | _zone_columns(recording, path, starts)
+        for heading, values in of_times.items():
             columns[heading] = np.where(is_measured, values, np.nan)
         names: Row = {"video": recording.name, "folder": dirname(recording.name)}
         names |= {"animal": animal, "part": path.part}
@@ -173,20 +54,21 @@ def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: f
 def _motion_columns(
     recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
 ) -> dict[str, Float[np.ndarray, " B"]]:
-    def seconds(counts: Bool[np.ndarray, " T"]) -> Float[np.ndarray, " B"]:
+    def seconds(counts: Bool[np.ndarray, " T"] | Float[np.ndarray, " T"]) -> Float[np.ndarray, " B"]:
         return np.add.reduceat(np.diff(recording.times) * counts, starts)
 
     scale = recording.scale
     is_known = np.isfinite(path.places)
-    has_step = is_known & np.append(is_known[1:], values=False)
+    has_step = is_known & np.append(is_known[1:] & ~path.is_leap[1:], values=False)
     duration = seconds(np.ones_like(is_known))
     measured = seconds(is_known)
-    distance = np.add.reduceat(paths.moves(path.places, path.least_move), starts) * scale.unit_per_px
+    distance = np.add.reduceat(path.moves, starts) * scale.unit_per_px
     return {
         "duration_s": duration,
         "measured_s": measured,
         "missing_percent": 100 * seconds(path.is_missing) / duration,
-        "doubtful_percent": 100 * seconds(path.is_doubtful) / duration,
+        "doubtful_percent": 100 * seconds(path.doubtful) / duration,
+        "leaps": np.add.reduceat(path.is_leap, starts, dtype=float),
         f"distance_{scale.unit}": np.where(measured > 0, distance, np.nan),
         f"mean_speed_{scale.unit}_per_s": distance / seconds(has_step),
     }
@@ -204,19 +86,48 @@ def _companion_columns(
     return columns
 
 
+def _rest_columns(
+    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
+) -> dict[str, Float[np.ndarray, " B"]]:
+    if (rest := recording.setup.rest) is None:
+        return {}
+    times = recording.times
+    speeds = paths.speeds(path.places, path.runs, times[:-1]) * recording.scale.unit_per_px
+    is_at_rest = paths.lasting(speeds < rest.speed, times, float(rest.duration_s))
+    return {"time_at_rest_s": np.add.reduceat(np.diff(times) * is_at_rest, starts)}
+
+
 def _zone_columns(
     recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
 ) -> dict[str, Float[np.ndarray, " B"]]:
-    times = recording.times
+    times, scale = recording.times, recording.scale
     columns = {}
-    for zone in recording.setup.zones:
-        from_zone = zone.distance(path.places, recording.scale.pixel_aspect)
+    for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+        is_inside = from_zone == 0
         is_entry = paths.entries(from_zone, path.least_move)
         first_entry = np.fmin.reduceat(np.where(is_entry, times[:-1], np.nan), starts)
-        columns[f"time_in_{zone.name}_s"] = np.add.reduceat(np.diff(times) * (from_zone == 0), starts)
-        columns[f"entries_into_{zone.name}"] = np.add.reduceat(is_entry, starts, dtype=float)
-        columns[f"latency_to_{zone.name}_s"] = first_entry - times[starts]
+        distance = np.add.reduceat(path.moves * is_inside, starts) * scale.unit_per_px
+        columns[f"time_in_{zone}_s"] = np.add.reduceat(np.diff(times) * is_inside, starts)
+        columns[f"entries_into_{zone}"] = np.add.reduceat(is_entry, starts, dtype=float)
+        columns[f"latency_to_{zone}_s"] = first_entry - times[starts]
+        columns[f"distance_in_{zone}_{scale.unit}"] = distance
     return columns
+
+
+def visit_lines(recording: Recording, followed: dict[str, AnimalPath]) -> Iterator[str]:
+    """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it."""
+    times, scale, frames = recording.times, recording.scale, recording.frames
+    for animal, path in followed.items():
+        for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+            is_inside = from_zone == 0
+            firsts = np.flatnonzero(paths.entries(from_zone, path.least_move))
+            lasts = np.maximum.reduceat(np.arange(len(frames)) * is_inside, firsts)
+            seconds = np.add.reduceat(np.diff(times) * is_inside, firsts).tolist()
+            distances = (np.add.reduceat(path.moves * is_inside, firsts) * scale.unit_per_px).tolist()
+            for n, (first, last) in enumerate(zip(firsts, lasts, strict=True)):
+                cells: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone, n + 1]
+                cells += [frames[first], frames[last], float(times[first] - times[0]), seconds[n]]
+                yield csv_line([*cells, distances[n], scale.unit]) + "\r\n"
 
 
 def position_lines(recording: Recording) -> Iterator[str]:
@@ -255,4 +166,6 @@ def csv_line(cells: Iterable[Cell]) -> str:
 def _cell_text(cell: Cell) -> str:
     if isinstance(cell, str):
         return escape_formula(cell)
+    if isinstance(cell, int):
+        return str(cell)
     return "" if isnan(cell) else f"{cell:.7g}"

@@ -1,0 +1,155 @@
+// The setup that the videos of a camera share: giving it to others, its place in this video, and its rules.
+
+import { downloadSetup, own } from "./api.js";
+import { $, counted } from "./dom.js";
+
+const SHARED = "A change of this setup reaches all videos of its camera.";
+const PLACINGS = {
+  waiting: "Its place in this video is yet to be found.",
+  moved: "The picture has moved here, and the setup has followed it.",
+  lost: "It could not be placed here, so check its zones.",
+};
+const UNMOVED = [1, 0, 0, 0];
+const RULE_FIELDS = ["trial-begins", "trial-start", "trial-duration", "rest-speed", "rest-duration", "cut-off"];
+
+export class Camera {
+  // Callbacks in `on`: change(ask) makes an edit, changed() at each step, begin(start) takes up the tool, catchUp(), toast(text, options)
+  constructor(on) {
+    this.on = on;
+    this.view = null; // { clip, work, locked }
+    this.isMoving = false; // the tool for dragging is in use
+    this.step = null; // of the drag that is under way
+    this.asked = null; // the video in which the server was last asked to place the setup
+    this.failed = (error) => on.toast(error.message, { bad: true });
+    const clicks = {
+      camera: () => this.share().catch(this.failed),
+      "camera-leave": () => on.change(() => own("DELETE", "/camera")),
+      "setup-move": () => this.toggleMoving(),
+      "setup-back": () => on.change(() => own("POST", "/camera/drag", { step: null })),
+      "setup-save": () => downloadSetup().catch(this.failed),
+    };
+    for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
+    $("placing").addEventListener("change", () => this.setPlacing($("placing").checked));
+    for (const id of RULE_FIELDS) $(id).addEventListener("change", () => this.stateRules());
+  }
+
+  get task() {
+    return this.isMoving ? "Drag the setup into its place; with Shift, turn and zoom it. Enter ends" : "";
+  }
+
+  async share() {
+    const question = "Which videos are of this camera? Type a part of their name or folder, or nothing for all.";
+    const named = prompt(question, "");
+    if (named === null) return;
+    const { count, names, settings } = await own("POST", "/camera", { named, any_size: true });
+    if (!count) throw new Error("No other video has such a name and the shape of this frame");
+    const others = counted(count, "other video");
+    const use = `Use the setup of this video (${settings.join(", ")}) for ${others} (${names})?`;
+    if (!confirm(`${use} It replaces any other setup that they have.`)) return;
+    await own("POST", "/camera", { named, any_size: true, apply: true, whole: true });
+    await this.on.catchUp();
+    this.on.toast(`This video shares its setup with ${others}`);
+  }
+
+  setPlacing(isOn) {
+    this.asked = null;
+    this.on.change(() => own("PUT", "/camera/placing", { on: isOn }));
+  }
+
+  // A rest needs both of its numbers, and a trial at a time needs that time.
+  async stateRules() {
+    const number = (id) => ($(id).value === "" ? null : Number($(id).value));
+    const begins = $("trial-begins").value;
+    const start = { video: 0, arena: null, time: number("trial-start") ?? 0 }[begins];
+    const duration = number("trial-duration");
+    const trial = begins === "video" && duration === null ? null : { start_s: start, duration_s: duration };
+    const speed = number("rest-speed");
+    const rest = speed === null ? null : { speed, duration_s: number("rest-duration") ?? 1 };
+    await this.on.change(() => own("PUT", "/measuring", { trial, rest, min_confidence: number("cut-off") }));
+    this.shownRules = null;
+    this.on.changed();
+  }
+
+  // ---- dragging
+
+  toggleMoving() {
+    if (this.isMoving) return this.close();
+    return this.on.begin(() => {
+      this.isMoving = true;
+    });
+  }
+
+  close() {
+    this.isMoving = false;
+    this.step = null;
+    this.on.changed();
+  }
+
+  // From one position of the video to another. Turning is about the middle of the frame.
+  async drag(from, to, { turns, isDone }) {
+    const { width, height, pixel_aspect: aspect } = this.view.clip;
+    const [middleX, middleY] = [(width * aspect) / 2, height / 2];
+    const [[x0, y0], [x1, y1]] = [from, to].map(({ x, y }) => [x * aspect - middleX, y - middleY]);
+    const square = Math.max(1, x0 * x0 + y0 * y0);
+    const [real, imaginary] = [(x1 * x0 + y1 * y0) / square, (y1 * x0 - x1 * y0) / square];
+    const shift = [middleX - real * middleX + imaginary * middleY, middleY - imaginary * middleX - real * middleY];
+    this.step = turns ? [real, imaginary, ...shift] : [1, 0, x1 - x0, y1 - y0];
+    if (isDone) {
+      await this.on.change(() => own("POST", "/camera/drag", { step: this.step }));
+      this.step = null;
+    }
+    this.on.changed();
+  }
+
+  // Where the drag that is under way takes a position of the video.
+  moved(x, y) {
+    const [real, imaginary, right, down] = this.step ?? UNMOVED;
+    const aspect = this.view.clip.pixel_aspect;
+    return [(real * x * aspect - imaginary * y + right) / aspect, imaginary * x * aspect + real * y + down];
+  }
+
+  // ---- rendering
+
+  show(view) {
+    this.view = view;
+    const { clip, work, locked } = view;
+    const { camera, zones, arena, axes } = work.measuring;
+    const isDragged = Boolean(camera) && `${camera.dragged}` !== `${UNMOVED}`;
+    const isInPixels = Boolean(work.ruler || zones.length || arena || axes);
+    const place = isDragged ? "You have moved it in this one." : PLACINGS[camera?.placing];
+    $("camera-box").hidden = !camera;
+    $("camera-state").textContent = [SHARED, isInPixels && place].filter(Boolean).join(" ");
+    $("placing").checked = camera?.placing !== "off";
+    $("setup-move").textContent = this.isMoving ? "Done moving" : "Move setup";
+    $("setup-move").disabled = locked || !isInPixels;
+    $("setup-back").hidden = !isDragged;
+    this.showRules();
+    if (camera?.placing === "waiting" && document.body.dataset.step === "measure") this.place(clip.session);
+  }
+
+  place(session) {
+    if (this.asked === session) return;
+    this.asked = session;
+    own("POST", "/camera/place").then(this.on.catchUp, this.failed);
+  }
+
+  // Only when they change, so that what is being typed stays.
+  showRules() {
+    const { clip, work, locked } = this.view;
+    const { trial, rest, min_confidence: cutOff } = work.measuring;
+    for (const id of RULE_FIELDS) $(id).disabled = locked;
+    $("rest-unit").textContent = `${work.ruler?.unit ?? "px"}/s`;
+    const rules = JSON.stringify([clip.session, trial, rest, cutOff]);
+    if (rules !== this.shownRules) {
+      const isAtTime = trial?.start_s > 0 || (trial?.start_s === 0 && trial.duration_s === null);
+      const keepsTime = trial?.start_s === 0 && $("trial-begins").value === "time";
+      $("trial-begins").value = trial?.start_s === null ? "arena" : isAtTime || keepsTime ? "time" : "video";
+      const values = { "trial-start": trial?.start_s, "trial-duration": trial?.duration_s, "cut-off": cutOff };
+      Object.assign(values, { "rest-speed": rest?.speed, "rest-duration": rest?.duration_s });
+      for (const [id, value] of Object.entries(values)) if (document.activeElement !== $(id)) $(id).value = value ?? "";
+      this.shownRules = rules;
+    }
+    $("trial-start-row").hidden = $("trial-begins").value !== "time";
+    $("rest-duration-row").hidden = !rest;
+  }
+}

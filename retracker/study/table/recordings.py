@@ -1,0 +1,141 @@
+"""The tracks of one video, ready to be measured: its animals, and the frames of its trial."""
+
+from collections import defaultdict
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+from unicodedata import normalize
+
+import numpy as np
+from jaxtyping import Complex, Float
+
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
+from retracker.media.units import Scale, point_index, with_times
+from retracker.results.tracked_frames import are_stills
+from retracker.study.table.paths import ROUNDING_S, lasting
+from retracker.study.table.rules import Trial
+from retracker.study.table.setups import Setup
+from retracker.types import VideoTracks
+
+PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun
+
+
+class Chosen(NamedTuple):
+    """The first and the last frame that the user has chosen in one video, which overrule the trial's rule."""
+
+    first: int | None = None
+    last: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Recording:
+    """The tracks of one video, ready to be measured."""
+
+    name: str  # with its folders within the study
+    tracks: VideoTracks
+    setup: Setup
+    rows: slice  # of the tracks, which are measured
+    times: Float[np.ndarray, " R"]  # s, at which each of these begins, and then that at which the last ends
+    animals: dict[str, dict[str, int]]  # the column of each of their parts
+    origin: int | None  # the column of the point that the origin follows
+
+    @property
+    def scale(self) -> Scale:
+        return self.setup.scale or Scale(unit_per_px=1.0, unit="px")
+
+    @property
+    def frames(self) -> list[int]:
+        return list(frame_numbers(self.tracks)[self.rows])
+
+    def visible_places(self) -> Complex[np.ndarray, "T N"]:
+        """Find the places within the arena, in square pixels.
+
+        For a camera that moves, they are those of the first frame that shows the origin.
+        """
+        x, y = np.moveaxis(self.tracks.tracks[self.rows].double().numpy(), -1, 0)
+        visible = self.tracks.visible[self.rows].numpy()
+        places = np.where(visible, x * self.scale.pixel_aspect + 1j * y, np.nan)
+        if self.origin is not None:
+            origin = places[:, self.origin]
+            places = places - (origin - origin[np.isfinite(origin).argmax()])[:, None]
+        if self.setup.arena is not None:
+            outside = self.setup.arena.distance(places.ravel(), self.scale.pixel_aspect)
+            places[outside.reshape(places.shape) > 0] = np.nan
+        return places
+
+
+def recording_of(
+    name: str, tracks: VideoTracks, setup: Setup, chosen: Chosen, landmarks: Collection[int] = ()
+) -> Recording:
+    """Prepare the frames of the trial; the columns ``landmarks`` belong to no animal. Raises ValueError."""
+    if are_stills(tracks):
+        raise ValueError("unrelated images have no paths")
+    tracks = with_times(evenly_spaced(tracks), setup.fps)
+    if tracks.times is None:
+        raise ValueError("the times of the frames are not known; state their rate (fps)")
+    origin = None
+    if setup.axes and isinstance(setup.axes.origin, str | int):
+        origin = point_index(tracks, setup.axes.origin)
+    times = tracks.times.numpy()
+    whole = Recording(
+        name=name,
+        tracks=tracks,
+        setup=setup,
+        rows=slice(None),
+        times=_with_end(times),
+        animals=_animals(tracks, {*landmarks, origin}),
+        origin=origin,
+    )
+    rows = _rows_of_trial(whole, chosen)
+    return replace(whole, rows=rows, times=_with_end(times[rows]))
+
+
+def _with_end(times: Float[np.ndarray, " T"]) -> Float[np.ndarray, " R"]:
+    if len(times) < 2:
+        raise ValueError("fewer than two frames are tracked")
+    return np.append(times, times[-1] + np.median(np.diff(times)))
+
+
+def _rows_of_trial(whole: Recording, chosen: Chosen) -> slice:
+    frames, times = whole.frames, whole.times
+    trial = whole.setup.trial or Trial(start_s=0)
+    if chosen.first is not None:
+        start = int(np.searchsorted(frames, chosen.first))
+    elif trial.start_s is None:
+        start = _first_row_in_arena(whole)
+    else:
+        start = int(np.searchsorted(times, trial.start_s - ROUNDING_S)) if trial.start_s else 0
+    if whole.setup.trial and start >= len(frames) - 1:
+        raise ValueError("the video ends before the trial begins")
+
+    if chosen.last is not None:
+        return slice(start, int(np.searchsorted(frames, chosen.last + 1)))
+    if trial.duration_s is None:
+        return slice(start, None)
+    return slice(start, int(np.searchsorted(times, times[start] + trial.duration_s - ROUNDING_S)))
+
+
+def _first_row_in_arena(whole: Recording) -> int:
+    columns = [n for parts in whole.animals.values() for n in parts.values()]
+    is_seen = np.isfinite(whole.visible_places()[:, columns]).any(1)
+    is_present = lasting(is_seen, whole.times, PRESENT_S)
+    if not is_present.any():
+        raise ValueError("the trial never begins, as no animal is seen in the arena for a second")
+    return int(is_present.argmax())
+
+
+def _animals(tracks: VideoTracks, landmarks: Collection[int | None]) -> dict[str, dict[str, int]]:
+    """Group the named points into bodies. If no point has a name, each is an animal of its own."""
+    labels = tracks.labels
+    individuals = tracks.individuals or [""] * len(labels)
+    parts = point_parts(tracks)
+    columns = [
+        n for n, individual in enumerate(individuals) if individual != NO_ANIMAL and n not in landmarks
+    ]
+    if not columns:
+        raise ValueError("all points are landmarks")
+    animals: dict[str, dict[str, int]] = defaultdict(dict)
+    for n in [n for n in columns if individuals[n]] or [n for n in columns if parts[n]]:
+        animals[individuals[n]][normalize("NFC", parts[n] or labels[n])] = n
+    return dict(animals) or {labels[n]: {labels[n]: n} for n in columns}

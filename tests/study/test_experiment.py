@@ -1,0 +1,173 @@
+"""The table after the accidents of a real experiment, and the arena, the trial, rest and visits."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+from test_summary import BODY, MIDDLE, STRIP, WALK, ZONED, mouse, read_csv, row_of, tracks_of
+
+from retracker import Circle, Polygon, Rest, Scale, Setup, Trial, summarise
+from retracker.__main__ import main
+from retracker.results.review import doubtful_mask
+from retracker.study.table.recordings import Chosen, recording_of
+
+ARENA = Polygon("arena", [(222, 0), (600, 0), (600, 200), (222, 200)])  # the nose is within it from frame 25
+
+
+def notes_of(result, setup=ZONED, **choices):
+    return " ".join(summarise({"a.mp4": result}, setup, **choices).notes)
+
+
+def with_leap(num_hidden=0):
+    """The walk, which goes on 250 pixels further down from frame 50."""
+    return mouse(WALK + 250j * (np.arange(100) >= 50), hidden=np.s_[50 - num_hidden : 50])
+
+
+def test_the_middle_of_a_body_does_not_depend_on_the_parts_between_its_ends():
+    rows = [row_of(mouse(), part=part) for part in (None, "mean")]
+    assert [(row["part"], row["latency_to_strip_s"]) for row in rows] == [
+        (MIDDLE, pytest.approx(1)),
+        ("mean of the parts", pytest.approx(0.96)),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("names", "ends"),
+    [("nose ear tail_base tail_tip", "nose and tail_base"), ("head fin back tail", "head and tail")],
+)
+def test_a_tail_is_no_part_of_a_body_that_has_its_base(names, ends):
+    result = tracks_of(WALK[:, None] + [20, 10, -20, -70], names=tuple(names.split()))
+    assert row_of(result)["part"] == f"middle of {ends}"
+
+
+def test_a_leap_adds_no_distance_and_is_counted():
+    row = row_of(with_leap(num_hidden=10))
+    assert (row["leaps"], row["distance_px"], row["mean_speed_px_per_s"]) == pytest.approx((1, 4 * 88, 100))
+
+
+def test_a_note_names_the_frame_of_a_leap():
+    assert "leaps in a.mp4 at frame 50." in notes_of(with_leap(num_hidden=10))
+
+
+def test_a_leap_between_two_labels_is_a_jump_of_the_animal():
+    result = with_leap()
+    keyframes = torch.tensor([[0, t, *result.tracks[t, 0]] for t in (49, 50)])
+    assert row_of(replace(result, keyframes=keyframes), part="nose")["leaps"] == 0
+
+
+@pytest.mark.parametrize(("fps", "step"), [(25.0, 60), (1.0, 300)], ids=["a sprint", "a dash at a slow rate"])
+def test_fast_motion_is_no_leap(fps, step):
+    steps = np.zeros(100)
+    steps[40 : 50 if fps > 1 else 41] = step
+    assert row_of(replace(mouse(100j + steps.cumsum()), fps=fps, times=None))["leaps"] == 0
+
+
+def test_a_slow_rate_is_not_smoothed_into_other_places():
+    corners = np.tile([0, 400, 400 + 400j, 400j], 10)
+    assert row_of(tracks_of(corners[:, None] + BODY, fps=0.1))["distance_px"] == pytest.approx(39 * 400)
+
+
+def test_the_doubtful_share_is_that_of_the_list_of_videos():
+    result = mouse()
+    result.confidence[10:30, 1] = 0.4
+    assert row_of(result)["doubtful_percent"] == pytest.approx(
+        100 * doubtful_mask(result).float().mean().item()
+    )
+
+
+def test_positions_outside_the_arena_are_not_seen():
+    assert row_of(mouse(), Setup(arena=ARENA), part="nose")["missing_percent"] == pytest.approx(25)
+
+
+@pytest.mark.parametrize(
+    ("trial", "chosen", "frames"),
+    [
+        (Trial(), Chosen(), (25, 99)),
+        (Trial(duration_s=2), Chosen(), (25, 74)),
+        (Trial(start_s=0.4, duration_s=2), Chosen(), (10, 59)),
+        (Trial(duration_s=2), Chosen(first=5), (5, 54)),
+        (Trial(duration_s=2), Chosen(last=90), (25, 90)),
+        (None, Chosen(), (0, 99)),
+    ],
+)
+def test_the_trial_follows_its_rule_unless_frames_were_chosen(trial, chosen, frames):
+    measured = recording_of("a", mouse(WALK + 1), Setup(arena=ARENA, trial=trial), chosen).frames
+    assert (measured[0], measured[-1]) == frames
+
+
+def test_a_glimpse_does_not_begin_the_trial():
+    assert row_of(mouse(hidden=np.s_[24:40]), Setup(trial=Trial()))["trial_start_s"] == pytest.approx(1.6)
+
+
+def test_a_trial_that_the_video_cuts_short_is_named():
+    assert "shorter than its rule says in a.mp4" in notes_of(mouse(), Setup(trial=Trial(duration_s=5)))
+
+
+@pytest.mark.parametrize(("trial", "cause"), [(Trial(), "never begins"), (Trial(start_s=9), "ends before")])
+def test_a_video_without_a_trial_is_left_out(trial, cause):
+    with pytest.raises(ValueError, match=cause):
+        row_of(mouse(hidden=np.s_[::10]), Setup(trial=trial))
+
+
+@pytest.mark.parametrize(("speed", "duration_s", "expected_s"), [(5, 1, 2), (5, 0.2, 2.4), (11, 1, 6.36)])
+def test_rest_is_slow_for_long_enough(speed, duration_s, expected_s):
+    steps = np.repeat([4, 0, 4, 0, 4], [30, 50, 30, 10, 39])
+    setup = Setup(scale=Scale(unit_per_px=0.1, unit="cm"), rest=Rest(speed=speed, duration_s=duration_s))
+    # A frame at either end of a rest has about half the speed.
+    assert row_of(mouse(100j + steps.cumsum()), setup)["time_at_rest_s"] == pytest.approx(
+        expected_s, abs=0.09
+    )
+
+
+def test_shapes_of_one_name_are_one_zone():
+    arms = [
+        STRIP,
+        Circle("strip", (420, 100), 20),
+        Polygon("strip", [(250, 0), (320, 0), (320, 200), (250, 200)]),
+    ]
+    row = row_of(mouse(), Setup(zones=arms))
+    assert (row["time_in_strip_s"], row["entries_into_strip"]) == pytest.approx((1.6, 2))
+
+
+def test_a_polygon_whose_sides_cross_is_refused():
+    with pytest.raises(ValueError, match="sides cross"):
+        Polygon("centre", [(0, 0), (100, 0), (0, 100), (100, 100)])
+
+
+def test_a_last_click_on_the_first_corner_is_no_crossing():
+    assert not Polygon("centre", [(0, 0), (100, 0), (100, 100), (0, 100), (1, -1)]).sides_cross
+
+
+def test_visits_add_up_to_the_row(tmp_path):
+    summary = summarise({"a": mouse(200 + 100j - 30 * np.cos(np.linspace(0, 6 * np.pi, 150)))}, ZONED)
+    summary.save_visits(tmp_path / "visits.csv")
+    visits = read_csv(tmp_path / "visits.csv")
+    totals = [sum(float(visit[key]) for visit in visits) for key in ("duration_s", "distance")]
+    [row] = summary.rows
+    expected = [row["entries_into_strip"], row["time_in_strip_s"], row["distance_in_strip_px"]]
+    assert [len(visits), *totals] == pytest.approx(expected)
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "results").mkdir()
+    (tmp_path / "setup.yaml").write_text(
+        "zones: [{name: strip, corners: [[200,0], [300,0], [300,200], [200,200]]}]"
+    )
+    mouse().save("results/a_tracks.npz")
+    return tmp_path
+
+
+def test_the_command_writes_each_visit_with_its_frames(folder):
+    assert main("measure results --setup setup.yaml --visits".split()) == 0
+    [visit] = read_csv(folder / "results_visits.csv")
+    assert (visit["zone"], visit["first_frame"], visit["last_frame"]) == ("strip", "25", "49")
+
+
+@pytest.mark.usefixtures("folder")
+def test_one_setup_for_two_frame_sizes_is_named(capsys):
+    replace(mouse(), size=(800, 1200)).save("results/b_tracks.npz")
+    assert main("measure results --setup setup.yaml".split()) == 0
+    assert "1200 x 800" in capsys.readouterr().out
