@@ -1,6 +1,7 @@
 """Weights from the Hugging Face hub, for which a server on loopback stands in."""
 
 import hashlib
+import socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
@@ -38,9 +39,26 @@ class Hub(BaseHTTPRequestHandler):
     do_HEAD = do_GET
 
 
+def allow_only(monkeypatch, address):
+    """If the library ignores the stand-in, a test fails before a name is looked up or a byte is sent."""
+
+    def guarded(original, place_of):
+        def call(*args, **kwargs):
+            if (place := tuple(place_of(*args))[:2]) != address:
+                pytest.fail(f"the stand-in for the hub does not hold: {place} was asked for")
+            return original(*args, **kwargs)
+
+        return call
+
+    monkeypatch.setattr(socket, "getaddrinfo", guarded(socket.getaddrinfo, lambda *place: place))
+    monkeypatch.setattr(socket.socket, "connect", guarded(socket.socket.connect, lambda _, place: place))
+
+
 @pytest.fixture(autouse=True)
 def hub(tmp_path, monkeypatch):
     with ThreadingHTTPServer(("127.0.0.1", 0), Hub) as server:
+        allow_only(monkeypatch, server.server_address)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
         server.content = save_small_net(tmp_path).read_bytes()
         server.requests = []
         address = f"http://127.0.0.1:{server.server_port}"
@@ -71,6 +89,19 @@ def hub(tmp_path, monkeypatch):
 )
 def test_an_address_loads_the_uploaded_weights(address):
     torch.testing.assert_close(retracker.load(address).state_dict(), small_net().state_dict())
+
+
+def test_a_request_that_misses_the_stand_in_is_not_sent(monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        other.setblocking(False)  # noqa: FBT003 -- it has no keyword
+        address = f"http://127.0.0.1:{other.getsockname()[1]}"
+        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
+        monkeypatch.setattr(constants, "ENDPOINT", address)
+        with pytest.raises(pytest.fail.Exception, match="does not hold"):
+            retracker.load("hf://ada/net")
+        with pytest.raises(BlockingIOError):
+            other.accept()
 
 
 def test_downloaded_weights_load_offline(monkeypatch):
