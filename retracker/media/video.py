@@ -247,7 +247,7 @@ def _frames_from_keys(path: str | Path, wanted: list[int]) -> Iterator[Numbered]
     """Decode the wanted frames from the key frames before them, for as long as their numbers are certain."""
     colours = VideoReformatter()
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):
-        stream.thread_type = "AUTO"
+        stream.codec_context.thread_type = "AUTO"
         known = known_video(Path(path))
         table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
         known.learn(table)
@@ -311,7 +311,7 @@ def _decode(path: str | Path) -> Generator[Decoded, None, None]:
     """Frames in presentation order."""
     first, count, packets = None, 0, []
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):
-        stream.thread_type = "AUTO"
+        stream.codec_context.thread_type = "AUTO"
         for packet in container.demux(stream):
             if packet.has_sidedata("encryption_info"):
                 raise ValueError(f"{path}: is encrypted")
@@ -441,7 +441,7 @@ def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
 
     def rank(stream: av.VideoStream) -> tuple[bool, bool, int]:
         is_default = bool(stream.disposition & Disposition.default)
-        return count[stream.index] > 1, is_default, stream.width * stream.height
+        return count[stream.index] > 1, is_default, stream.codec_context.width * stream.codec_context.height
 
     main = max(streams, key=rank)
     if (num_moving := sum(count[stream.index] > 1 for stream in streams)) > 1:

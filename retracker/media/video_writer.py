@@ -128,11 +128,11 @@ class VideoWriter:
 
     def _add_stream(self, size: tuple[int, int]) -> av.VideoStream:
         stream = self._container.add_stream("libx264", rate=self.fps)
-        stream.height, stream.width = (side + side % 2 for side in size)
-        stream.pix_fmt = "yuv420p"
-        preset, parameters, _ = self._encoding
-        stream.options = {"preset": preset, "x264-params": f"{REPEATABLE}:{parameters}"}
         context = stream.codec_context
+        context.height, context.width = (side + side % 2 for side in size)
+        context.pix_fmt = "yuv420p"
+        preset, parameters, _ = self._encoding
+        context.options = {"preset": preset, "x264-params": f"{REPEATABLE}:{parameters}"}
         context.colorspace = context.color_primaries = context.color_trc = BT_709
         context.color_range = LIMITED_RANGE
         return stream
