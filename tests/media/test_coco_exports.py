@@ -2,6 +2,8 @@
 
 import json
 from math import isnan
+from pathlib import Path
+from shutil import make_archive
 
 import pytest
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, centre, deeplabcut, film
@@ -137,6 +139,17 @@ def test_tracks_that_follow_each_other_are_one_animal(tmp_path):
 )
 def test_only_a_shape_between_the_keyframes_of_a_track_is_interpolated(tmp_path, attributes, is_interpolated):
     assert bool(file_of(export(tmp_path, [shape(1, **attributes)])).remark) == is_interpolated
+
+
+def test_a_last_keyframe_that_is_held_is_one_label_but_a_rest_between_keyframes_is_kept(tmp_path):
+    still = [shape(0, track_id=0, keyframe=t in (0, 2)) | {"image_id": t} for t in range(5)]
+    assert {label.frame for label in file_of(export(tmp_path, still[::-1])).labels} == {0, 1, 2}
+
+
+def test_a_packed_export_is_said_to_need_unpacking(tmp_path):
+    packed = make_archive(str(tmp_path / "job"), "zip", export(tmp_path, [shape(1)]))
+    with pytest.raises(ValueError, match="unpack it"):
+        file_of(Path(packed))
 
 
 @pytest.mark.parametrize("category", [CORNER, {"id": 2, "name": "corner"}])

@@ -232,6 +232,17 @@ def test_a_folder_of_labelled_images_can_be_paired():
     assert (read_labelled_frames(["project"]).frames[0].image == image).all()
 
 
+def test_a_row_that_fits_nothing_is_named_if_a_video_is_missing(tmp_path):
+    for name, row in (("first.mp4", 12), ("second.mp4", 30)):
+        film(Path(name), row)
+    frames = [(path, 1, [(None, (5, 5), (9, 9))]) for path in ("D:/m1.mp4", "D:/m2.mp4")]
+    Path("lab").mkdir()
+    project = sleap_project(tmp_path / "lab/labels.slp", frames)
+    pair("m_1.mp4,../first.mp4\nm2.mp4,../second.mp4", "lab")
+    remarks = " ".join(read_labelled_frames([project]).remarks)
+    assert "line 2: m_1.mp4" in remarks and "line 3" not in remarks
+
+
 def as_deeplabcut(photo):
     return "a.csv", f"scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\n{photo},5,5\n"
 

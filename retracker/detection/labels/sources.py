@@ -15,7 +15,15 @@ from retracker.detection.crops import Image
 from retracker.detection.labels.animals import check_counts
 from retracker.detection.labels.cells import is_answer
 from retracker.detection.labels.frames import LabelledFrame
-from retracker.detection.labels.media import ByVideo, Search, SourceMedia, Videos
+from retracker.detection.labels.media import (
+    MISSING,
+    NAMELESS,
+    UNDECIDED,
+    ByVideo,
+    Search,
+    SourceMedia,
+    Videos,
+)
 from retracker.media.folders import is_result
 from retracker.media.labels.doubts import Doubt, Kind, plain, sentences
 from retracker.media.labels.formats import read_label_file, unknown_format
@@ -24,7 +32,8 @@ from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame, video_frames
 from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
-from retracker.media.labels.nearby import find_image
+from retracker.media.labels.nearby import find_image, image_file
+from retracker.media.labels.pairings import PAIRINGS, unused_rows
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
     NO_VIDEO,
@@ -54,6 +63,7 @@ NO_LABEL = Kind("frames without a label are passed over, and keep any labels of 
 NO_IMAGE = Kind("frames are left out whose image cannot be read", is_loss=True)
 LOST_CROP = Kind("frames are left out whose image is missing and may have been cropped", is_loss=True)
 OTHER_IMAGE = Kind("images that are cropped, or are not their video's frames, are used without it")
+UNUSED_ROW = Kind(f"a row of {PAIRINGS} fits no path of these labels", "check its spelling under from")
 MISSING_IMAGE = Kind("images that are missing are taken from their video")
 DAMAGED_IMAGE = Kind("images that cannot be read are taken from their video")
 OTHER_VIDEO = Kind(
@@ -106,6 +116,7 @@ def read_source(
     for label in file.empty_frames:
         by_video.setdefault(label.video, []).append([label])
 
+    stored_paths = _stored_paths(by_video)
     by_video = media.with_moved_images(by_video)
     first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
     orientations, on_images = inspect_listed(first_labels, media.path)
@@ -119,11 +130,24 @@ def read_source(
     doubts = plain(file.remark, file.on_placed if frames else "")
     doubts += [Kind(f"not used: {reason}", is_loss=True).of() for reason in file.unreadable.values()]
     doubts += media.doubts + plain(*on_images, *on_videos) + left_out + problems
+    if isinstance(source, Path) and any(doubt.kind in (MISSING, UNDECIDED, NAMELESS) for doubt in doubts):
+        doubts += _on_unused_rows(source, stored_paths)
     if not frames and (search.is_for_one or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
         reasons = "; ".join(sentence.removesuffix(".") for sentence in sentences(doubts))
         raise ValueError(f"{refusal}: {reasons}" if reasons else refusal)
     return SourceLabels(frames, doubts, file.edges, empty_frames)
+
+
+def _stored_paths(by_video: ByVideo) -> list[str]:
+    images = (image_file(labels[0]) for frames in by_video.values() for labels in frames)
+    return [*(video.title for video in by_video), *filter(None, images)]
+
+
+def _on_unused_rows(source: Path, stored_paths: list[str]) -> list[Doubt]:
+    """Only if a file is missing: otherwise such a row may well be for other labels in the folder."""
+    home = source if source.is_dir() else source.parent
+    return list(map(UNUSED_ROW.of, unused_rows([source.name, *stored_paths], home)))
 
 
 def _read_for_each(

@@ -5,6 +5,7 @@ import importlib.util
 import struct
 import zipfile
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from types import ModuleType
 
@@ -24,6 +25,13 @@ def starts_with(path: Path, signature: bytes | tuple[bytes, ...]) -> bool:
         return False
     with path.open("rb") as file:
         return file.read(8).startswith(signature)
+
+
+def names_in(path: Path) -> list[str]:
+    """The paths within a zip archive; none for another file, or a damaged one."""
+    with suppress(OSError, ValueError, *BROKEN_ARCHIVE), zipfile.ZipFile(path) as archive:
+        return archive.namelist()
+    return []
 
 
 def members_of(path: Path, is_wanted: Callable[[str], bool]) -> list[bytes]:

@@ -1,6 +1,7 @@
 """The table beside a file of labels in which a user states where its videos and images are."""
 
 import os
+from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
@@ -28,12 +29,8 @@ def pairing_of(stored: str, home: Path) -> Pairing | None:
 
     The row that replaces most of the path wins. Raises ValueError if the table is wrong.
     """
-    is_in_project = home.absolute().parent.name == "labeled-data" and not (home / PAIRINGS).exists()
-    table = (home.absolute().parents[1] if is_in_project else home) / PAIRINGS
-    if not os.path.isfile(table):
+    if not (pairings := _pairings_in(home)):
         return None
-    state = table.stat()
-    pairings = _read(table.absolute(), state.st_mtime_ns, state.st_size)
     written = PureWindowsPath(stored)
     parts = folded_parts(stored)
     without_ending = (*parts[:-1], folded(written.stem))
@@ -43,6 +40,22 @@ def pairing_of(stored: str, home: Path) -> Pairing | None:
             if pairing and (file := existing_spelling(pairing.file.joinpath(*written.parts[end:]))):
                 return pairing._replace(file=file)
     return None
+
+
+def unused_rows(stored: Iterable[str], home: Path) -> list[str]:
+    """Name the rows of the table in a folder that fit none of these stored paths."""
+    used = {pairing.row for path in set(stored) if path and (pairing := pairing_of(path, home))}
+    rows = _pairings_in(home).items()
+    return [f"{pairing.row}: {'/'.join(parts)}" for parts, pairing in rows if pairing.row not in used]
+
+
+def _pairings_in(home: Path) -> dict[Parts, Pairing]:
+    is_in_project = home.absolute().parent.name == "labeled-data" and not (home / PAIRINGS).exists()
+    table = (home.absolute().parents[1] if is_in_project else home) / PAIRINGS
+    if not os.path.isfile(table):
+        return {}
+    state = table.stat()
+    return _read(table.absolute(), state.st_mtime_ns, state.st_size)
 
 
 def folded(name: str) -> str:

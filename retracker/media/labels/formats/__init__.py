@@ -2,10 +2,11 @@
 
 import importlib
 import pkgutil
+import re
 from pathlib import Path
 
 from retracker.media.files import existing_file
-from retracker.media.labels.containers import HDF5, ZIP, starts_with
+from retracker.media.labels.containers import HDF5, ZIP, names_in, starts_with
 from retracker.media.labels.individuals import named
 from retracker.media.labels.records import LabelFile, LabelFormat, LabelledVideo, TableReader, UnknownFormat
 from retracker.media.text_tables import NoTable, open_sheet
@@ -30,7 +31,7 @@ def read_label_file(path: Path, video: LabelledVideo) -> LabelFile | None:
     if path.is_dir():
         return None
     if starts_with(existing_file(path), (HDF5, ZIP)):
-        raise unknown_format(f"{path}: holds no labels in a known format")
+        raise _unknown_container(path)
     try:
         found = open_sheet(path, _table_reader)
     except NoTable as error:
@@ -46,6 +47,12 @@ def unknown_format(cause: str, *, has_tables: bool = True) -> ValueError:
     titles = sorted((one.title or " ".join(one.endings) for one in FORMATS), key=str.casefold)
     titles += ["tables with the columns t, x, y and name"] if has_tables else []
     return ValueError(f"{cause}. These formats are read: {', '.join(titles)}")
+
+
+def _unknown_container(path: Path) -> ValueError:
+    if any(re.fullmatch(r"(.*/)?annotations/.*\.json", name) for name in names_in(path)):
+        return ValueError(f"{path}: is a packed export of CVAT or COCO; unpack it, and give its folder")
+    return unknown_format(f"{path}: holds no labels in a known format")
 
 
 def _table_reader(header: list[str], above: list[list[str]]) -> TableReader | None:

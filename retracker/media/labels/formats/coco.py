@@ -4,7 +4,7 @@ import json
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from math import isfinite, nan
 from pathlib import Path, PureWindowsPath
 from typing import Any, NamedTuple
@@ -214,11 +214,30 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
     categories = {key: _category(entry, remarks) for key, entry in entries.items()}
     if bare := _labels_without_skeleton(entries, categories):
         remarks[f"without the categories that have no keypoints; {ONLY_SKELETONS}"] += bare
-    instances: dict[str, dict[Instance, str]] = {key: {} for key in images}  # each with its track
-    for n, annotation in enumerate(about[ANNOTATIONS]):
+    instances = _instances(about[ANNOTATIONS], images, categories, remarks)
+    paths = _image_paths([image["file_name"] for image in images.values()], file)
+    stills = []
+    for (key, image), path in zip(images.items(), paths, strict=True):
+        own = tuple(instance._replace(track=track) for instance, track in instances[key].items())
+        stills.append(Still(path, _size(image), own, image["file_name"]))
+    return stills
+
+
+def _instances(
+    annotations: list[dict[str, Any]],
+    images: Collection[str],
+    categories: dict[str, Category],
+    remarks: Remarks,
+) -> dict[str, dict[Instance, str]]:
+    """The animals of each image, each with its track."""
+    instances: dict[str, dict[Instance, str]] = {key: {} for key in images}
+    held = _held_shapes(annotations, images)
+    for n, annotation in enumerate(annotations):
         key, called = _id(annotation["image_id"]), f"annotation {annotation.get('id', n)}"
         if key not in images:
             remarks["without the annotations whose images are not listed"].append(called)
+        elif n in held:
+            remarks["without the copies by which CVAT holds a track's last keyframe"].append(called)
         elif float(annotation.get("iscrowd") or 0):
             remarks["without the crowds"].append(called)
         elif instance := _instance(annotation, categories, called):
@@ -228,13 +247,7 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
                 remarks[INTERPOLATED].append(called)
         else:
             remarks["without the annotations that have no keypoints"].append(called)
-
-    paths = _image_paths([image["file_name"] for image in images.values()], file)
-    stills = []
-    for (key, image), path in zip(images.items(), paths, strict=True):
-        own = tuple(instance._replace(track=track) for instance, track in instances[key].items())
-        stills.append(Still(path, _size(image), own, image["file_name"]))
-    return stills
+    return instances
 
 
 def _labels_without_skeleton(
@@ -244,6 +257,22 @@ def _labels_without_skeleton(
     parts = {part for category in categories.values() for part in category.parts}
     names = (categories[key].name for key, entry in entries.items() if entry.get("keypoints") == [])
     return [name for name in names if name not in parts]
+
+
+def _held_shapes(annotations: list[dict[str, Any]], images: Iterable[str]) -> set[int]:
+    """Find where CVAT repeats a track's last keyframe, as it does until the track or the video ends."""
+    frames = {key: t for t, key in enumerate(images)}
+    by_frame = sorted(range(len(annotations)), key=lambda n: frames.get(_id(annotations[n]["image_id"]), -1))
+    keyframes: dict[str, Any] = {}
+    copies: dict[str, set[int]] = defaultdict(set)
+    for n in by_frame:
+        track, is_interpolated = _track_of(annotations[n])
+        keypoints = annotations[n].get("keypoints")
+        if not is_interpolated:
+            keyframes[track], copies[track] = keypoints, set()
+        elif keypoints == keyframes.get(track):
+            copies[track].add(n)
+    return set().union(*copies.values())
 
 
 def _track_of(annotation: dict[str, Any]) -> tuple[str, bool]:
