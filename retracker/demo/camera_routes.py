@@ -1,18 +1,21 @@
 """The requests that share a camera's setup among videos, place it, and save it."""
 
+from dataclasses import replace
+
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from retracker.demo.requests import json_body
-from retracker.demo.responses import apply, changes_json
+from retracker.demo.responses import apply
+from retracker.media.files import sample_of
 from retracker.media.labels.records import listed
-from retracker.study.project.points import UserError
+from retracker.study.project.points import UserError, naming
 from retracker.study.project.session import Session
 from retracker.study.project.sessions import Sessions
 from retracker.study.table.cameras import Cameras, shared_settings
-from retracker.study.table.placements import Placement, Placing
+from retracker.study.table.placements import Placement
 from retracker.study.table.setup_files import setup_text
 from retracker.study.table.video_setups import VideoSetup
 
@@ -54,10 +57,10 @@ class CameraRoutes:
         return JSONResponse({})
 
     async def set_placing(self, request: Request) -> Response:
-        session, is_on = self._session(request), (await json_body(request)).get("on") is True
-        since = session.revision
-        await run_in_threadpool(self._cameras.set_placing, session, is_on=is_on)
-        return await run_in_threadpool(_changes, request, session, since)
+        session, body = self._session(request), await json_body(request)
+        choices = {"is_on": body.get("on") is True, "from_here": body.get("from_here") is True}
+        await run_in_threadpool(self._cameras.set_following, session, **choices)
+        return JSONResponse({})
 
     async def drag(self, request: Request) -> Response:
         """``step`` is a factor and a shift, as complex numbers in square pixels; without it, none is left."""
@@ -76,15 +79,12 @@ class CameraRoutes:
         clip, work = session.load()
         own = VideoSetup(work.ruler, work.measuring)
         names = {key: point.name or key for key, point in work.points.items()}
-        is_placed = not (own.measuring.followed or (own.camera and own.camera.placing is Placing.OFF))
-        text = setup_text(own.for_table(float(clip.pixel_aspect), names), clip.name if is_placed else None)
+        setup = own.for_table(float(clip.pixel_aspect), names)
+        if not own.measuring.followed and (own.camera is None or own.camera.follows):
+            with naming(clip.path, clip.name):
+                setup = replace(setup, video=clip.name, video_sample=sample_of(clip.path))
         headers = {"content-disposition": 'attachment; filename="setup.yaml"'}
-        return Response(text, headers=headers, media_type="text/yaml")
+        return Response(setup_text(setup), headers=headers, media_type="text/yaml")
 
     def _session(self, request: Request) -> Session:
         return self._sessions[request.path_params["session"]]
-
-
-def _changes(request: Request, session: Session, since: int) -> Response:
-    with session.lock:
-        return JSONResponse({"since": since, **changes_json(request, session, since)})

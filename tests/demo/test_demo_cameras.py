@@ -131,7 +131,40 @@ def test_neither_a_change_nor_sharing_again_destroys_a_repair(study):
     study.ask(0, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
     study.ask(0, "POST", "/camera", apply=True, whole=True)
     assert (nest(study, OTHER), nest(study, SAME)) == ([170, 115, 30], [160, 120, 30])
-    assert set(study.column("setup")) == {"1"} and "4.mp4" not in str(study.table()["notes"])
+    assert set(study.column("setup")) == {"1"} and study.table()["notes"][-1].endswith("by hand in 4.mp4.")
+
+
+def test_switching_placing_on_in_another_video_starts_from_the_first_one(study):
+    study.ask(0, "PUT", "/camera/placing", on=False)
+    study.ask(BUMPED, "PUT", "/camera/placing", on=True)
+    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
+
+
+def test_a_setup_that_is_dragged_before_it_is_placed_stays_there(study):
+    study.ask(BUMPED, "POST", "/camera/drag", step=[1, 0, -BUMP, 0])
+    assert numbers(study, TIME)[BUMPED] == pytest.approx(0.8)
+
+
+def test_the_others_are_placed_although_the_first_video_has_stopped_sharing(study):
+    study.ask(0, "DELETE", "/camera")
+    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
+
+
+def test_a_drag_can_be_undone_after_a_change_in_another_video(study):
+    study.ask(SAME, "POST", "/camera/drag", step=[1, 0, 30, 0])
+    study.ask(SAME, "PUT", "/measuring", fps=5)
+    study.ask(0, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
+    study.ask(SAME, "POST", "/undo")
+    assert nest(study, SAME) == [160, 120, 30]
+
+
+@pytest.mark.usefixtures("study")
+def test_a_stated_setup_is_not_said_to_have_followed(folder):
+    setup = retracker.Setup(
+        scale=retracker.Scale(unit_per_px=1.0, unit="mm"), zones=[retracker.Circle(**ZONE)]
+    )
+    [note] = retracker.summarise(folder, setup).notes
+    assert "one frame size" in note
 
 
 def test_a_drag_in_the_first_video_moves_no_other(study):
@@ -142,7 +175,8 @@ def test_a_drag_in_the_first_video_moves_no_other(study):
 
 def test_without_placing_the_setup_follows_only_the_size(study):
     study.ask(BUMPED, "POST", "/camera/place")
-    study.ask(0, "PUT", "/camera/placing", on=False)
+    study.ask(BUMPED, "PUT", "/camera/placing", on=False)
+    assert nest(study, 0) == [160, 120, 42]
     assert (nest(study, BUMPED), nest(study, SMALL), study.table()["notes"]) == (
         [160, 120, 42],
         [80, 60, 21],
@@ -190,6 +224,20 @@ def test_equal_copies_of_0_7_0_become_one_setup_and_stay_where_they_are(start, f
         assert nest(study, BUMPED) == [160, 120, 30]
 
 
+def test_a_study_of_0_7_0_is_placed_by_the_video_in_which_the_user_has_put_it_right(start, folder):
+    with start() as study:
+        set_up(study)
+    as_of_0_7_0(folder / "labels.retracker", [ZONE])
+    with start() as study:
+        study.ask(BUMPED, "POST", "/camera/drag", step=[1, 0, -BUMP, 0])
+        assert study.client.put(f"{study.urls[BUMPED]}/camera/placing", json={"on": True}).status_code == 409
+        study.ask(BUMPED, "PUT", "/camera/placing", on=True, from_here=True)
+        study.ask(0, "POST", "/camera/place")
+        assert nest(study, 0) + nest(study, BUMPED) == pytest.approx(
+            [160, 120, 42, 160 - BUMP, 120, 42], abs=1
+        )
+
+
 def test_a_stored_zone_whose_sides_cross_opens_and_is_named(start, folder):
     with start() as study:
         set_up(study)
@@ -210,6 +258,18 @@ def test_a_saved_setup_gives_the_apps_numbers_without_the_project(study, filmed,
         assert [float(cell) for cell in ours.split(",")[4:]] == pytest.approx(
             [float(cell) for cell in theirs.split(",")[4:]], rel=0.01
         )
+
+
+def test_a_saved_setup_finds_its_renamed_video_and_refuses_a_namesake(folder, tmp_path):
+    retracker.save_setup(
+        retracker.Setup(zones=[retracker.Circle(**ZONE)], video=folder / "0.mp4"), tmp_path / "s.yaml"
+    )
+    (folder / "0.mp4").rename(folder / "first.mp4")
+    rows = retracker.summarise(folder, retracker.read_setup(tmp_path / "s.yaml")).rows
+    assert [row[TIME] for row in rows] == pytest.approx([0.8] * 5)
+    (folder / "2.mp4").rename(folder / "0.mp4")
+    with pytest.raises(ValueError, match="is another file than the video in which the setup was made"):
+        retracker.summarise(folder, retracker.read_setup(tmp_path / "s.yaml"))
 
 
 def test_a_setup_whose_video_is_gone_is_refused(folder):

@@ -34,11 +34,21 @@ def test_the_middle_of_a_body_does_not_depend_on_the_parts_between_its_ends():
 
 @pytest.mark.parametrize(
     ("names", "ends"),
-    [("nose ear tail_base tail_tip", "nose and tail_base"), ("head fin back tail", "head and tail")],
+    [
+        ("nose ear tail_base tail_tip", "nose and tail_base"),
+        ("head fin back tail", "head and tail"),
+        ("leg head abdomen wing", "head and abdomen"),
+        ("a b c d", "a and d"),
+    ],
 )
-def test_a_tail_is_no_part_of_a_body_that_has_its_base(names, ends):
+def test_the_ends_of_a_body_are_known_by_their_names_or_else_by_their_distance(names, ends):
     result = tracks_of(WALK[:, None] + [20, 10, -20, -70], names=tuple(names.split()))
     assert row_of(result)["part"] == f"middle of {ends}"
+
+
+def test_rows_that_measure_different_places_are_named():
+    summary = summarise({"a": mouse(), "b": mouse(hidden=np.s_[:, 3])})
+    assert f"differ in what is measured: {MIDDLE} in a" in summary.notes[0]
 
 
 def test_a_leap_adds_no_distance_and_is_counted():
@@ -94,6 +104,11 @@ def test_positions_outside_the_arena_are_not_seen():
 def test_the_trial_follows_its_rule_unless_frames_were_chosen(trial, chosen, frames):
     measured = recording_of("a", mouse(WALK + 1), Setup(arena=ARENA, trial=trial), chosen).frames
     assert (measured[0], measured[-1]) == frames
+
+
+def test_a_stated_trial_ends_at_its_time_although_the_tracks_begin_later():
+    late = replace(mouse(), frames=torch.arange(50, 150), times=torch.arange(50, 150).double() / 25)
+    assert row_of(late, Setup(trial=Trial(start_s=1, duration_s=2)))["duration_s"] == pytest.approx(1)
 
 
 def test_a_glimpse_does_not_begin_the_trial():

@@ -134,6 +134,13 @@ def test_the_setups_cut_off_is_used_and_stated(folder, cut_off, missing_percent)
     assert f"likelihood below {cut_off or 0.6} counts" in summary.notes[0]
 
 
+def test_a_corner_that_is_labelled_as_a_body_part_is_a_landmark(folder):
+    cells = walk()
+    cells[:, -1, :2] = 90, 60
+    write(folder / TABLE, {"": cells})
+    assert distances(folder) == [("mouse1.mp4", "", 58)] and "taken as landmarks" in notes(folder)
+
+
 def test_a_likelihood_that_falls_above_the_cut_off_raises_no_doubt(folder):
     cells = walk()
     cells[::2, :, 2] = 0.61

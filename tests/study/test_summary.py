@@ -120,7 +120,7 @@ def test_the_centre_of_a_turning_mouse_stays_when_parts_hide(hidden):
 def test_the_table_names_a_part_that_is_never_seen():
     row = row_of(mouse(hidden=np.s_[:, 3]))
     assert (row["part"], row["distance_px"]) == (
-        "middle of left_ear and right_ear without tail_base",
+        "middle of nose and left_ear without tail_base",
         pytest.approx(396),
     )
 

@@ -29,7 +29,7 @@ export class Camera {
       "setup-save": () => downloadSetup().catch(this.failed),
     };
     for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
-    $("placing").addEventListener("change", () => this.setPlacing($("placing").checked));
+    $("placing").addEventListener("change", () => this.setPlacing($("placing").checked).catch(this.failed));
     for (const id of RULE_FIELDS) $(id).addEventListener("change", () => this.stateRules());
   }
 
@@ -51,9 +51,15 @@ export class Camera {
     this.on.toast(`This video shares its setup with ${others}`);
   }
 
-  setPlacing(isOn) {
-    this.asked = null;
-    this.on.change(() => own("PUT", "/camera/placing", { on: isOn }));
+  async setPlacing(isOn) {
+    const needsPicture = isOn && !this.view.work.measuring.camera.picture;
+    const question = "Does the setup lie right in this video? It will be placed in the others by this one.";
+    if (!needsPicture || confirm(question)) {
+      await own("PUT", "/camera/placing", { on: isOn, from_here: needsPicture });
+      this.asked = null;
+      await this.on.catchUp();
+    }
+    this.on.changed();
   }
 
   // A rest needs both of its numbers, and a trial at a time needs that time.
@@ -116,15 +122,17 @@ export class Camera {
     const { camera, zones, arena, axes } = work.measuring;
     const isDragged = Boolean(camera) && `${camera.dragged}` !== `${UNMOVED}`;
     const isInPixels = Boolean(work.ruler || zones.length || arena || axes);
-    const place = isDragged ? "You have moved it in this one." : PLACINGS[camera?.placing];
+    const place = isDragged ? "You have moved it in this one." : camera?.follows && PLACINGS[camera.placing];
     $("camera-box").hidden = !camera;
     $("camera-state").textContent = [SHARED, isInPixels && place].filter(Boolean).join(" ");
-    $("placing").checked = camera?.placing !== "off";
+    $("placing").checked = Boolean(camera?.follows);
     $("setup-move").textContent = this.isMoving ? "Done moving" : "Move setup";
     $("setup-move").disabled = locked || !isInPixels;
     $("setup-back").hidden = !isDragged;
     this.showRules();
-    if (camera?.placing === "waiting" && document.body.dataset.step === "measure") this.place(clip.session);
+    const isWaiting = camera?.follows && camera.placing === "waiting" && !isDragged;
+    if (!isWaiting) this.asked = null;
+    else if (document.body.dataset.step === "measure") this.place(clip.session);
   }
 
   place(session) {

@@ -144,6 +144,7 @@ function compare(one, other, sign) {
 // A column's numbers all have the decimals that give its largest one three digits or more.
 function decimalsOf(heading, values) {
   if (heading.endsWith("_percent")) return 1;
+  if (heading === "trial_start_s") return 2;
   const numbers = values.filter(Number.isFinite);
   if (numbers.every(Number.isInteger)) return 0;
   const largest = numbers.reduce((one, other) => Math.max(one, other));

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from itertools import count, islice, zip_longest
+from itertools import count, islice, pairwise, zip_longest
 from pathlib import Path
 from threading import RLock
 from typing import Any
@@ -49,6 +49,9 @@ class Work:
     measuring: Measuring = Measuring()
     awaited: tuple[int, ...] = ()  # the keys of the detector's points, if the next job is to apply it
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
+
+    def is_as(self, other: "Work") -> bool:
+        return self.points is other.points and replace(self, points={}) == replace(other, points={})
 
     def changed(self, **changes: Any) -> "Work":
         """A copy with other fields; an angle goes with any of its points."""
@@ -423,6 +426,12 @@ class Session:
         with self.lock:
             self.history = {direction: list(map(change, steps)) for direction, steps in self.history.items()}
             self._change_to(change(self.work))
+
+    def drop_idle_steps(self) -> None:
+        """Forget the steps of the history that a rewrite has left without effect."""
+        for direction, steps in self.history.items():
+            pairs = pairwise([*steps, self.work])
+            self.history[direction] = [one for one, following in pairs if not one.is_as(following)]
 
     def decode(self, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
         """Yield the numbered frames of a span, and record their times. Shortens a clip that ends before."""

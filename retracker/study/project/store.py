@@ -75,30 +75,34 @@ class Store:
         stored = session.stored and session.stored["film"].get("pixel_aspect")
         return float(stored or session.clip.pixel_aspect)
 
-    def set_setup(self, session: Session, setup: VideoSetup) -> None:
-        """Change how a video is measured, without loading it. That is no edit of its own, to be undone."""
-        ruler, measuring = setup
-        shared = setup.shared | {"camera": setup.camera}
-        with session.lock:
-            if session.is_loaded:
-                session.rewrite(
-                    lambda work: replace(work, ruler=ruler, measuring=replace(work.measuring, **shared))
-                )
-            else:
-                described = {"ruler": ruler and ruler._asdict(), "measuring": measuring.to_json()}
-                session.stored = (session.stored or self.blank(session)) | described
+    def sample_of(self, session: Session) -> str:
+        return self._identity(session)["sample"]
 
-    def set_camera(self, session: Session, camera: Camera | None) -> None:
-        """Change only with whom a setup is shared, so that its earlier changes can still be undone."""
+    def set_setup(self, session: Session, setup: VideoSetup) -> None:
+        """Change how a video is measured, without loading it. Of its edits, only the drags can be undone."""
 
         def changed(work: Work) -> Work:
-            own = work.measuring.camera
-            kept = replace(camera, dragged=own.dragged) if camera and own else camera
-            return replace(work, measuring=replace(work.measuring, camera=kept))
+            own, camera = work.measuring.camera, setup.camera
+            moved = setup
+            if own and camera and own.key == camera.key and work is not session.work:
+                moved = setup.moved_to(replace(camera, dragged=own.dragged), float(session.clip.pixel_aspect))
+            measuring = replace(work.measuring, **moved.shared, camera=moved.camera)
+            return replace(work, ruler=moved.ruler, measuring=measuring)
 
         with session.lock:
             if session.is_loaded:
                 session.rewrite(changed)
+                session.drop_idle_steps()
+            else:
+                ruler = setup.ruler and setup.ruler._asdict()
+                described = {"ruler": ruler, "measuring": setup.measuring.to_json()}
+                session.stored = (session.stored or self.blank(session)) | described
+
+    def set_camera(self, session: Session, camera: Camera | None) -> None:
+        """Change only with whom a setup is shared, so that its earlier changes can still be undone."""
+        with session.lock:
+            if session.is_loaded:
+                session.rewrite(lambda work: replace(work, measuring=replace(work.measuring, camera=camera)))
             else:
                 self.set_setup(session, self.setup_of(session).with_camera(camera))
 

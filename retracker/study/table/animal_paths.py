@@ -1,6 +1,7 @@
 """Following each animal of a recording: which place of its body is measured, and what that rests on."""
 
 import re
+from collections.abc import Sequence
 from math import prod, sqrt
 from typing import NamedTuple
 from unicodedata import normalize
@@ -16,6 +17,9 @@ from retracker.study.table.recordings import Recording
 
 MEAN = "mean"  # asks for the mean of all parts, unless one of them has this name
 TAIL_BASE = re.compile(r"tail.?(base|root|start)|(base|root).{0,4}tail", re.IGNORECASE)
+# How the ends of a body are called, the likeliest first. Legs and wings may well be farther apart.
+FRONTS = tuple(re.compile(name, re.IGNORECASE) for name in ("nose|snout|beak|rostrum", "head|mouth"))
+REARS = (TAIL_BASE, *(re.compile(name, re.IGNORECASE) for name in ("abdomen|rump", "tail")))
 BODY_OF_FRAME = 0.1  # what a body is taken to be if it has only one part
 
 
@@ -84,11 +88,19 @@ def _measured_place(
     if is_mean:
         title, parts = "mean of the parts", np.arange(is_used.sum())
     else:
-        parts = np.unique(paths.body_ends(used))
+        parts = np.unique(
+            paths.body_ends(used, _named(names[is_used], FRONTS), _named(names[is_used], REARS))
+        )
         title = f"middle of {' and '.join(names[is_used][parts])}" if len(parts) > 1 else "body centre"
     if rare := ", ".join(names[is_body & ~is_used]):
         title += f" without {rare}"
     return part or title, is_used, paths.body_centre(used, parts)
+
+
+def _named(names: np.ndarray, kinds: Sequence[re.Pattern[str]]) -> Bool[np.ndarray, " P"]:
+    """Select the parts of the first kind that there is; all, if there is none."""
+    selections = (np.array([bool(kind.search(name)) for name in names]) for kind in kinds)
+    return next((chosen for chosen in selections if chosen.any()), np.ones(len(names), bool))
 
 
 def _is_on_tail(names: np.ndarray) -> Bool[np.ndarray, " P"]:

@@ -15,7 +15,7 @@ from retracker.study.project.workspace import Workspace
 from retracker.study.table.placements import UNMOVED, Camera, Placement, Placing
 from retracker.study.table.placer import Placer
 from retracker.study.table.table_setups import PLACING
-from retracker.study.table.video_setups import OF_A_CAMERA, PLACED, VideoSetup
+from retracker.study.table.video_setups import OF_A_CAMERA, CameraVideo, VideoSetup
 
 SAME_SHAPE = 0.01  # a smaller copy's sides are rounded
 
@@ -53,15 +53,11 @@ class Cameras:
     def share(self, session: Session, others: list[Session]) -> None:
         """Let other videos have the setup of this one. Those that have it already keep its place in them."""
         with self._lock:
-            source = self._store.setup_of(session)
-            if (camera := source.camera) is None:
-                camera = Camera(key=token_hex(6), placing=Placing.DRAWN)
-                self._store.set_camera(session, camera)
-            placing = Placing.OFF if camera.placing is Placing.OFF else Placing.WAITING
+            camera = self._store.camera_of(session) or self._take_picture(session, token_hex(6))
             for other in others:
-                own = self._store.setup_of(other).camera
+                own = self._store.camera_of(other)
                 if own is None or own.key != camera.key:
-                    self._give(session, other, _guessed(session, camera, other, placing))
+                    self._give(session, other, camera.unplaced(size_of(other)[0]))
 
     @contextmanager
     def editing(self, session: Session, *, for_camera: bool) -> Iterator[None]:
@@ -69,10 +65,9 @@ class Cameras:
         before = self._store.setup_of(session)
         yield
         after = self._store.setup_of(session)
-        is_same = (after.ruler, after.shared) == (before.ruler, before.shared)
-        if (
-            after.camera is None or after.camera != before.camera or is_same
-        ):  # the second, if a drag is undone
+        is_changed = (after.ruler, after.shared) != (before.ruler, before.shared)
+        was_moved = after.camera != before.camera  # as when a drag is undone
+        if after.camera is None or was_moved or not is_changed:
             return
         with self._lock:
             if not for_camera or after.measuring.followed:
@@ -87,40 +82,56 @@ class Cameras:
     def drag(self, session: Session, step: Placement | None) -> None:
         """Move the whole setup in this video alone, as an edit; None takes back all dragging."""
         with session.lock:
-            setup = VideoSetup(session.work.ruler, session.work.measuring)
-            camera = setup.camera or Camera(key="", placing=Placing.OFF)
-            dragged = replace(camera, dragged=UNMOVED if step is None else step.after(camera.dragged))
-            moved = setup.with_camera(camera).moved_to(dragged, float(session.clip.pixel_aspect))
-            ruler, measuring = moved if setup.camera else moved.with_camera(None)
+            setup, aspect = self._store.setup_of(session), float(session.clip.pixel_aspect)
+            if (camera := setup.camera) is None:
+                ruler, measuring = setup.moved_by(step or UNMOVED, aspect)
+            else:
+                dragged = UNMOVED if step is None else step.after(camera.dragged)
+                ruler, measuring = setup.moved_to(replace(camera, dragged=dragged), aspect)
             session.edit(ruler=ruler, measuring=measuring)
 
-    def set_placing(self, session: Session, *, is_on: bool) -> None:
-        """Start again from where the setup lies in this video. Those in which it was dragged keep that."""
+    def set_following(self, session: Session, *, is_on: bool, from_here: bool = False) -> None:
+        """Switch placing on or off for a camera. Off, its setup lies in all videos as it was drawn.
+
+        The videos in which it was dragged keep that. If the camera has no picture, switching on raises
+        UserError unless the setup is to be taken ``from_here``.
+        """
         with self._lock:
-            if (camera := self._store.setup_of(session).camera) is None:
-                raise UserError("this video shares its setup with no other", HTTPStatus.CONFLICT)
-            self._store.set_camera(session, replace(camera, placing=Placing.DRAWN if is_on else Placing.OFF))
-            for other, own in self._sharing(session).items():
-                if own.dragged == UNMOVED:
-                    own = _guessed(session, camera, other, Placing.WAITING if is_on else Placing.OFF)
-                else:  # it is not compared with others any more
-                    own = replace(own, placing=Placing.LOST if is_on else Placing.OFF)
-                self._give(session, other, own)
+            if (camera := self._store.camera_of(session)) is None:
+                raise UserError("this video shares its setup with no other", HTTPStatus.NOT_FOUND)
+            sharing = self._sharing(session)
+            if is_on and not camera.picture:
+                if not from_here:
+                    raise UserError("it is not known in which video this setup was made", HTTPStatus.CONFLICT)
+                back = camera.placement.inverse()
+                camera = self._take_picture(session, camera.key)
+                sharing = {
+                    other: replace(camera, found=own.found.after(back), dragged=own.dragged)
+                    for other, own in sharing.items()
+                }
+            for other, own in (sharing | {session: camera}).items():
+                placed = (
+                    replace(own, placing=Placing.WAITING)
+                    if own.is_dragged
+                    else own.unplaced(size_of(other)[0])
+                )
+                self._give(session, other, replace(placed, follows=is_on))
 
     def place(self, session: Session) -> None:
         """Find where the setup lies in a video that waits for that. It waits on if a video cannot be read."""
         waiting = self._store.setup_of(session)
-        if waiting.camera is None or waiting.camera.placing is not Placing.WAITING:
+        if waiting.camera is None or not waiting.camera.is_waiting:
             return
-        others = [(other.video.path, camera) for other, camera in self._sharing(session).items()]
+        used = (one for one in self._sessions if one.is_used)
+        others = [
+            CameraVideo(one.video.path, self._store.sample_of(one), self._store.camera_of(one))
+            for one in used
+        ]
         with suppress(ValueError, OSError):
             aspect = float(session.clip.pixel_aspect)
             found = waiting.placed(session.video.path, others, self.placer, aspect).camera
             with self._lock, session.lock:  # matching takes seconds, in which the setup may have changed
-                if (
-                    found not in (None, waiting.camera)
-                    and self._store.setup_of(session).camera == waiting.camera
-                ):
+                if found and found != waiting.camera == self._store.camera_of(session):
                     self._give(session, session, found)
 
     def unite_copies(self) -> None:
@@ -132,7 +143,7 @@ class Cameras:
             if is_in_pixels and setup.camera is None and not setup.measuring.followed:
                 copies[size_of(session), setup.ruler, *setup.shared.values()].append(session)
         for sessions in (sessions for sessions in copies.values() if len(sessions) > 1):
-            camera = Camera(key=token_hex(6), placing=Placing.OFF)
+            camera = Camera(key=token_hex(6), picture="", height=size_of(sessions[0])[0], follows=False)
             for session in sessions:
                 self._store.set_camera(session, camera)
 
@@ -142,6 +153,13 @@ class Cameras:
             source = next((other for other in self._sharing(session) if other not in returned), None)
             if source is not None and (camera := self._store.setup_of(session).camera):
                 self._give(source, session, camera)
+
+    def _take_picture(self, session: Session, key: str) -> Camera:
+        """Make a video the one in which a camera's setup is right as it lies there."""
+        picture, height = self._store.sample_of(session), session.clip.size[0]
+        camera = Camera(key=key, picture=picture, height=height, placing=Placing.UNMOVED)
+        self._store.set_camera(session, camera)
+        return camera
 
     def _sharing(self, session: Session) -> dict[Session, Camera]:
         """Find the other videos of a camera."""
@@ -167,12 +185,7 @@ def shared_settings(session: Session) -> list[str]:
     names += [name for field, name in OF_A_CAMERA.items() if getattr(work.measuring, field) not in (None, ())]
     if not names:
         advice = "set them here first, or press this button in a video that has them"
-        raise UserError(f"this video has neither a scale nor axes nor zones: {advice}", HTTPStatus.CONFLICT)
+        raise UserError(
+            f"this video has neither a scale nor axes nor zones nor rules: {advice}", HTTPStatus.CONFLICT
+        )
     return names
-
-
-def _guessed(source: Session, camera: Camera, target: Session, placing: Placing) -> Camera:
-    """Put a setup into another video as if only the size of the frames differed."""
-    resized = Placement(size_of(target)[0] / size_of(source)[0])
-    found = camera.found if camera.placing in PLACED else camera.placement
-    return Camera(key=camera.key, placing=placing, found=resized.after(found))

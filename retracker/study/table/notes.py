@@ -1,6 +1,7 @@
 """What the table of a study says about its videos, beside their numbers."""
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from retracker.media.labels import MIN_CONFIDENCE
@@ -21,6 +22,7 @@ ON_PLACING = {
     Placing.LOST: "The setup could not be placed in {}, whose picture does not match. Check its zones.",
     Placing.WAITING: "The setup could not be placed in {}: that needs the video, and the one of the setup.",
 }
+DRAGGED = "The setup was moved by hand in {}."
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
 LEAPS = "The path leaps in {}. A leap adds no distance, but the positions on one side of it are likely wrong."
@@ -36,7 +38,11 @@ class Oddities(NamedTuple):
 
 def oddities_of(video: object, placed: PlacedSetup, recording: Recording, leaps: list[int]) -> Oddities:
     setup = placed.setup
-    sentences = [ON_PLACING[placed.placing]] if placed.placing in ON_PLACING else []
+    sentences = [ON_PLACING[placed.placing]] if placed.placing and placed.placing in ON_PLACING else []
+    sentences += [DRAGGED] if placed.is_dragged else []
+    if recording.still_parts:
+        parts = listed(recording.still_parts).replace("{", "{{").replace("}", "}}")
+        sentences.append(f"In {{}}, the parts that stay still are taken as landmarks: {parts}.")
     if isinstance(video, StudyVideo) and video.is_outdated:
         sentences.append(OUTDATED)
     if isinstance(video, StudyVideo) and video.is_foreign:
@@ -62,13 +68,16 @@ class Notes:
         self._by_size: dict[tuple[int, int], list[str]] = defaultdict(list)
         self._by_setup: dict[object, list[str]] = defaultdict(list)
         self._setups: dict[object, tuple[int, Setup]] = {}  # with their numbers
+        self._by_parts: dict[str, list[str]] = defaultdict(list)
         self._leaps: dict[str, list[int]] = {}
 
     def leave_out(self, name: str, cause: str) -> None:
         self._by_failure[cause].append(name)
 
-    def add(self, name: str, placed: PlacedSetup, oddities: Oddities) -> int:
-        """Return the number of the video's setup."""
+    def add(self, name: str, placed: PlacedSetup, oddities: Oddities, parts: Iterable[str]) -> int:
+        """Return the number of the video's setup. ``parts`` says what was measured of each animal."""
+        for part in dict.fromkeys(parts):
+            self._by_parts[part].append(name)
         for sentence in oddities.sentences:
             self._by_sentence[sentence].append(name)
         if oddities.leaps:
@@ -87,6 +96,9 @@ class Notes:
         notes += [sentence.format(_counted(names)) for sentence, names in self._by_sentence.items()]
         if self._leaps:
             notes.append(LEAPS.format(_counted([_with_frames(*one) for one in self._leaps.items()])))
+        if len(self._by_parts) > 1:
+            parts = listed(f"{part} in {_counted(names)}" for part, names in self._by_parts.items())
+            notes.append(f"The rows differ in what is measured: {parts}. Choose a part to compare them.")
         if len(self._by_size) > 1:
             sizes = "; ".join(
                 f"{format_size(size)} in {_counted(names)}" for size, names in self._by_size.items()

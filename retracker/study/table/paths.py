@@ -51,13 +51,16 @@ def parts_seen_together(poses: Poses) -> Bool[np.ndarray, " P"]:
     return is_chosen
 
 
-def body_ends(poses: Poses) -> Int[np.ndarray, " 2"]:
-    """Find the two parts that are usually farthest apart."""
+def body_ends(
+    poses: Poses, may_be_front: Bool[np.ndarray, " P"], may_be_rear: Bool[np.ndarray, " P"]
+) -> Int[np.ndarray, " 2"]:
+    """Find those two of some parts that are usually farthest apart."""
     whole = poses[np.isfinite(poses).all(1)]
     whole = whole[:: 1 + len(whole) // MAX_COMPARED]
     if not len(whole):
         return np.array([0, poses.shape[1] - 1])
     distances = np.array([np.median(abs(whole - part[:, None]), axis=0) for part in whole.T])
+    distances[~np.outer(may_be_front, may_be_rear)] = -1
     return np.sort(np.unravel_index(distances.argmax(), distances.shape))
 
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from math import degrees
+from operator import index
 from typing import Any, TypeVar
 
 import numpy as np
@@ -72,12 +73,10 @@ UNMOVED = Placement()
 class Placing(StrEnum):
     """How far a video has come with finding its setup's place."""
 
-    DRAWN = "drawn"  # the setup was made in this one
     WAITING = "waiting"
     UNMOVED = "unmoved"
     MOVED = "moved"
     LOST = "lost"  # its picture does not match
-    OFF = "off"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,21 +84,41 @@ class Camera:
     """Which setup a video shares, and how that lies in it."""
 
     key: str
-    placing: Placing
-    found: Placement = (
-        UNMOVED  # from the camera's first picture; until it is found, by the sizes of the frames
-    )
+    picture: str  # the sample of the video in which the setup was made; empty if that is not known
+    height: int  # of that video's frames
+    follows: bool = True  # whether the setup is placed by matching
+    placing: Placing = Placing.WAITING
+    found: Placement = UNMOVED  # from the picture; until it is found, by the sizes of the frames
     dragged: Placement = UNMOVED  # from there, by the user
 
     @staticmethod
     def from_json(about: Mapping[str, Any]) -> "Camera":
-        found, dragged = Placement.from_json(about["found"]), Placement.from_json(about["dragged"])
-        return Camera(key=str(about["key"]), placing=Placing(about["placing"]), found=found, dragged=dragged)
+        return Camera(
+            key=str(about["key"]),
+            picture=str(about["picture"]),
+            height=max(1, index(about["height"])),
+            follows=about["follows"] is True,
+            placing=Placing(about["placing"]),
+            found=Placement.from_json(about["found"]),
+            dragged=Placement.from_json(about["dragged"]),
+        )
 
     def to_json(self) -> dict[str, Any]:
-        placements = {"found": self.found.to_json(), "dragged": self.dragged.to_json()}
-        return {"key": self.key, "placing": self.placing, **placements}
+        return vars(self) | {"found": self.found.to_json(), "dragged": self.dragged.to_json()}
 
     @property
     def placement(self) -> Placement:
         return self.dragged.after(self.found)
+
+    @property
+    def is_dragged(self) -> bool:
+        return self.dragged != UNMOVED
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether it is to be matched. The user has put a dragged setup in its place already."""
+        return self.follows and self.placing is Placing.WAITING and not self.is_dragged
+
+    def unplaced(self, height: int) -> "Camera":
+        """Put the setup into a video as if only the height of its frames differed from the picture's."""
+        return replace(self, placing=Placing.WAITING, found=Placement(height / self.height), dragged=UNMOVED)

@@ -19,6 +19,7 @@ from retracker.study.table.setups import Setup
 from retracker.types import VideoTracks
 
 PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun
+ROAMING, STILL = 0.1, 0.05  # ranges: of the widest part by the frame, and of a landmark by that part
 
 
 class Chosen(NamedTuple):
@@ -39,6 +40,7 @@ class Recording:
     times: Float[np.ndarray, " R"]  # s, at which each of these begins, and then that at which the last ends
     animals: dict[str, dict[str, int]]  # the column of each of their parts
     origin: int | None  # the column of the point that the origin follows
+    still_parts: tuple[str, ...] = ()  # that were taken for landmarks
 
     @property
     def scale(self) -> Scale:
@@ -91,6 +93,21 @@ def recording_of(
     return replace(whole, rows=rows, times=_with_end(times[rows]))
 
 
+def still_columns(tracks: VideoTracks) -> list[int]:
+    """Find the body parts that stay in their places while another one roams through the frame."""
+    xy, visible = tracks.tracks.numpy(), tracks.visible.numpy()
+    individuals = tracks.individuals or [""] * xy.shape[1]
+    ranges: dict[
+        str, dict[int, float]
+    ] = {}  # by animal and column; a tenth of the positions on each side may be wrong
+    for n in (n for n, one in enumerate(individuals) if one != NO_ANIMAL and visible[:, n].any()):
+        low, high = np.quantile(xy[visible[:, n], n], [0.1, 0.9], axis=0)
+        ranges.setdefault(individuals[n], {})[n] = float(np.linalg.norm(high - low))
+    frame_px = max(tracks.size) if tracks.size else xy[visible].max(initial=0)
+    roaming = (own for own in ranges.values() if max(own.values()) > ROAMING * frame_px)
+    return [n for own in roaming for n in own if own[n] < STILL * max(own.values())]
+
+
 def _with_end(times: Float[np.ndarray, " T"]) -> Float[np.ndarray, " R"]:
     if len(times) < 2:
         raise ValueError("fewer than two frames are tracked")
@@ -113,7 +130,9 @@ def _rows_of_trial(whole: Recording, chosen: Chosen) -> slice:
         return slice(start, int(np.searchsorted(frames, chosen.last + 1)))
     if trial.duration_s is None:
         return slice(start, None)
-    return slice(start, int(np.searchsorted(times, times[start] + trial.duration_s - ROUNDING_S)))
+    is_stated = chosen.first is None and bool(trial.start_s)  # the tracks may begin later
+    start_s = float(trial.start_s or 0) if is_stated else times[start]
+    return slice(start, int(np.searchsorted(times, start_s + trial.duration_s - ROUNDING_S)))
 
 
 def _first_row_in_arena(whole: Recording) -> int:

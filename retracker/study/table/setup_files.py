@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from difflib import get_close_matches
 from os import PathLike
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from retracker.media.files import seen_from, write_text
+from retracker.media.files import sample_of, seen_from, write_text
 from retracker.media.text_tables import open_text
 from retracker.media.units import Axes, Scale
 from retracker.study.table.rules import Rest, Trial
@@ -19,6 +20,7 @@ from retracker.study.table.zones import Circle, Polygon, Zone, zone_json
 VERSION = 1
 MAX_BYTES = 2**20
 MAX_CORNERS = 1000
+SAMPLE_DIGITS = 16
 HEADING = "# A setup for retracker measure --setup. Positions are [x, y] in pixels of the video.\n"
 ON_ENTRY = "in_arena"  # as the start of a trial
 YES, NO = ("true", "yes", "on"), ("false", "no", "off")
@@ -50,15 +52,19 @@ def read_setup(path: str | PathLike) -> Setup:
 
 def save_setup(setup: Setup, path: str | PathLike) -> None:
     """Write a setup to a text file that people can edit, and that ``retracker measure --setup`` takes."""
-    video = setup.video
-    if video is not None and os.path.exists(video):  # else it is a name within the study
-        video = seen_from(Path(path).parent, os.fspath(video))
-    write_text(Path(path), setup_text(setup, video))
+    if setup.video is not None and os.path.isfile(
+        video := os.fspath(setup.video)
+    ):  # else it is a name in the study
+        setup = replace(setup, video=seen_from(Path(path).parent, video), video_sample=sample_of(Path(video)))
+    write_text(Path(path), setup_text(setup))
 
 
-def setup_text(setup: Setup, video: str | PathLike | None) -> str:
+def setup_text(setup: Setup) -> str:
     scale, axes, trial = setup.scale, setup.axes, setup.trial
-    entries: dict[str, Any] = {"version": VERSION, "video": video and str(video)}
+    entries: dict[str, Any] = {"version": VERSION}
+    if setup.video is not None:
+        entries["video"] = os.fspath(setup.video)
+        entries["video_sample"] = setup.video_sample and setup.video_sample[:SAMPLE_DIGITS]
     if scale is not None:
         entries["scale"] = {"pixels": 1 / scale.unit_per_px, "length": 1, "unit": scale.unit}
         entries["scale"] |= {"pixel_aspect": scale.pixel_aspect} if scale.pixel_aspect != 1 else {}
@@ -222,6 +228,7 @@ def _smoothing(value: Any) -> float | int:
 _READERS: dict[str, Callable[[Any], Any]] = {
     "version": _check_version,
     "video": lambda value: _text(value).replace("\\", "/"),
+    "video_sample": _text,
     "scale": _scale,
     "axes": _axes,
     "fps": _number,

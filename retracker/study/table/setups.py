@@ -28,6 +28,7 @@ class Setup:
             default is 0.6.
         video: The video that the pixels of this setup are of. If given, the setup is placed in each of the
             others by matching their backgrounds, and so follows a camera that has moved.
+        video_sample: A hash by which a saved setup knows that video from another of its name.
     """
 
     scale: Scale | None = None
@@ -40,6 +41,7 @@ class Setup:
     rest: Rest | None = None
     min_confidence: float | int | None = None
     video: str | PathLike | None = None
+    video_sample: str | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "zones", checked_zones(self.zones))
@@ -57,6 +59,13 @@ def overridden(setup: Setup, stated: Setup) -> Setup:
     if stated.scale and stated.scale.pixel_aspect == 1 != pixel_aspect:
         raise ValueError(f"the given scale is for square pixels, but the pixel aspect is {pixel_aspect:.4g}")
     return replace(setup, **{name: value for name, value in vars(stated).items() if value not in (None, ())})
+
+
+def left_by(stated: Setup, setup: Setup) -> Setup:
+    """Select the parts of a setup that another one does not replace."""
+    return Setup(
+        **{name: value for name, value in vars(setup).items() if getattr(stated, name) in (None, ())}
+    )
 
 
 def shapes_of(setup: Setup) -> list[Zone]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, nan
 from os import PathLike
 from pathlib import Path
@@ -20,7 +20,7 @@ from retracker.study.project.saved_study import results_folder
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.notes import Notes, Oddities, oddities_of
 from retracker.study.table.placer import Placer
-from retracker.study.table.recordings import Chosen, Recording, recording_of
+from retracker.study.table.recordings import Chosen, Recording, recording_of, still_columns
 from retracker.study.table.setups import Setup
 from retracker.study.table.study_videos import StudyVideo, study_videos
 from retracker.study.table.summary import (
@@ -166,7 +166,7 @@ class StudyTable:
         return Measured(rows, oddities), recording, followed
 
     def add(self, name: str, video: Video, placed: PlacedSetup, measured: Measured) -> None:
-        number = self.notes.add(name, placed, measured.oddities)
+        number = self.notes.add(name, placed, measured.oddities, (str(row["part"]) for row in measured.rows))
         self._rows += [row | {"setup": number} for row in measured.rows]
         self._videos.append((name, video))
 
@@ -230,7 +230,9 @@ def _read(name: str, video: Video, setup: Setup) -> Recording:
         point["name"] or str(point["id"]) for point in about.get("points", ()) if point["kind"] in kinds
     }
     landmarks = [n for n, label in enumerate(tracks.labels) if label in labels]
-    return recording_of(name, tracks, setup, chosen, landmarks)
+    still = still_columns(tracks) if video.is_foreign else []  # people label an arena's corners as body parts
+    recording = recording_of(name, tracks, setup, chosen, [*landmarks, *still])
+    return replace(recording, still_parts=tuple(tracks.labels[n] for n in still))
 
 
 def _write_csv(path: Path, pieces: Iterable[str]) -> None:

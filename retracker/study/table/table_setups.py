@@ -6,13 +6,14 @@ from dataclasses import astuple, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from retracker.media.files import sample_of
 from retracker.media.folders import is_video
 from retracker.media.video import probe
 from retracker.study.table.placements import UNMOVED, Camera, Placing
 from retracker.study.table.placer import Placer
-from retracker.study.table.setups import Setup, is_in_pixels, overridden, placed_setup
+from retracker.study.table.setups import Setup, is_in_pixels, left_by, overridden, placed_setup
 from retracker.study.table.study_videos import StudyVideo
-from retracker.study.table.video_setups import VideoSetup, places_of
+from retracker.study.table.video_setups import CameraVideo, VideoSetup, places_of
 from retracker.study.videos.following import known_video
 from retracker.study.videos.output_names import HIDDEN
 
@@ -24,7 +25,8 @@ class PlacedSetup(NamedTuple):
 
     setup: Setup  # in its pixels
     original: object  # equal for all videos of one setup, wherever that lies in each
-    placing: Placing  # still waiting, if a video is missing
+    placing: Placing | None = None  # still waiting, if a video is missing; None if it is not to be placed
+    is_dragged: bool = False
 
 
 class TableSetups:
@@ -32,11 +34,10 @@ class TableSetups:
 
     def __init__(self, stated: Setup, videos: Iterable[StudyVideo], placer: Placer) -> None:
         videos = list(videos)
-        self._stated = replace(stated, video=None)
+        self._stated = replace(stated, video=None, video_sample=None)
         self._picture = _picture_of(stated, videos) if is_in_pixels(stated) else None
         self._placer = placer
-        cameras = ((video.path, video.about.get("measuring", {}).get("camera")) for video in videos)
-        self._cameras = [(path, Camera.from_json(camera)) for path, camera in cameras if camera]
+        self._videos = [_camera_video(video) for video in videos if video.about]
 
     def of(self, video: StudyVideo | None) -> PlacedSetup:
         """None stands for tracks that are in memory. Raises ValueError or OSError."""
@@ -45,19 +46,21 @@ class TableSetups:
         aspect = float(about.get("film", {}).get("pixel_aspect") or _pixel_aspect(file))
         own = VideoSetup.stored(about)
         if file is not None:
-            own = own.placed(file, self._cameras, self._placer, aspect)
+            own = own.placed(file, self._videos, self._placer, aspect)
         names = {point["id"]: point["name"] or point["id"] for point in about.get("points", ())}
-        stored = original = own.for_table(aspect, names)
-        placing = Placing.OFF
-        if own.camera is not None:
-            original = placed_setup(stored, own.camera.placement.inverse(), aspect)
-            is_settled = own.camera.dragged != UNMOVED or not is_in_pixels(stored)
-            placing = Placing.OFF if is_settled else own.camera.placing
-        stated = self._stated
+        stored = own.for_table(aspect, names)
+
+        camera = own.camera
+        original = placed_setup(stored, camera.placement.inverse(), aspect) if camera else stored
+        original_numbers = _rounded(astuple(overridden(original, self._stated)))
         if self._picture is not None:
             stated, placing = self._placed(self._picture, file, aspect)
-        original = overridden(original, self._stated)
-        return PlacedSetup(overridden(stored, stated), _rounded(astuple(original)), placing)
+            return PlacedSetup(overridden(stored, stated), original_numbers, placing)
+        setup = overridden(stored, self._stated)
+        if camera is None or not is_in_pixels(left_by(self._stated, stored)):
+            return PlacedSetup(setup, original_numbers)
+        is_matched = camera.follows and not camera.is_dragged
+        return PlacedSetup(setup, original_numbers, camera.placing if is_matched else None, camera.is_dragged)
 
     def _placed(self, picture: Path, file: Path | None, aspect: float) -> tuple[Setup, Placing]:
         if file is None:
@@ -69,18 +72,36 @@ class TableSetups:
         return placed_setup(self._stated, placement, aspect), placing
 
 
+def _camera_video(video: StudyVideo) -> CameraVideo:
+    camera = video.about.get("measuring", {}).get("camera")
+    return CameraVideo(video.path, video.about["film"].get("sample", ""), camera and Camera.from_json(camera))
+
+
 def _picture_of(stated: Setup, videos: list[StudyVideo]) -> Path | None:
-    """Find the video of a setup by its path, or else by its name in the study."""
+    """Find the video of a setup by its path, by its name in the study, or else by its contents."""
     if stated.video is None:
         return None
-    if (path := Path(stated.video)).is_file():
-        return path
+    path, sample = Path(stated.video), stated.video_sample or ""
     files = [file for video in videos if (file := _file_of(video))]
+    named = path if path.is_file() else _namesake(path, files)
+    if named and sample_of(named).startswith(sample):
+        return named
+    same = next((file for file in files if sample and sample_of(file).startswith(sample)), None)
+    if named:
+        advice = f"name {same or 'that one'}, or remove video_sample if the setup is right in this one"
+        raise ValueError(f"{named}: is another file than the video in which the setup was made; {advice}")
+    if same is None:
+        advice = "state its present path, or no video to use the setup as it is in all"
+        raise ValueError(f"{path}: the video in which the setup was made is not found; {advice}")
+    return same
+
+
+def _namesake(path: Path, files: list[Path]) -> Path | None:
+    """Find the only file whose path ends most like this one."""
     for depth in range(len(path.parts), 0, -1):
-        if len(namesakes := [file for file in files if file.parts[-depth:] == path.parts[-depth:]]) == 1:
-            return namesakes[0]
-    advice = "state its present path, or no video to use the setup as it is in all"
-    raise ValueError(f"{path}: the video in which the setup was made is not found; {advice}")
+        if len(alike := [file for file in files if file.parts[-depth:] == path.parts[-depth:]]) == 1:
+            return alike[0]
+    return None
 
 
 def _file_of(video: StudyVideo) -> Path | None:

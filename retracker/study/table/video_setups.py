@@ -1,6 +1,6 @@
 """A video's setup as a project holds it: in that video's own pixels, with the camera that it is shared by."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -10,7 +10,7 @@ from jaxtyping import Complex
 
 from retracker.media.units import Scale
 from retracker.study.table.measuring import Measuring
-from retracker.study.table.placements import UNMOVED, Camera, Placing
+from retracker.study.table.placements import UNMOVED, Camera, Placement, Placing
 from retracker.study.table.placer import Placer
 from retracker.study.table.setups import Setup, placed_setup, shapes_of
 from retracker.study.videos.clips import Ruler
@@ -26,7 +26,14 @@ OF_A_CAMERA = {
     "rest": "rest",
     "min_confidence": "cut-off",
 }
-PLACED = (Placing.DRAWN, Placing.UNMOVED, Placing.MOVED)  # the best to compare another video with comes first
+
+
+class CameraVideo(NamedTuple):
+    """A video by which others may be placed."""
+
+    path: Path
+    sample: str
+    camera: Camera | None
 
 
 class VideoSetup(NamedTuple):
@@ -59,41 +66,34 @@ class VideoSetup(NamedTuple):
         if camera.placement == self.camera.placement:
             return self.with_camera(camera)
         change = camera.placement.after(self.camera.placement.inverse())
+        return self.moved_by(change, pixel_aspect).with_camera(camera)
+
+    def moved_by(self, change: Placement, pixel_aspect: float) -> "VideoSetup":
         moved = placed_setup(Setup(**self.shared), change, pixel_aspect)
-        measuring = replace(
-            self.measuring, axes=moved.axes, zones=tuple(moved.zones), arena=moved.arena, camera=camera
-        )
+        measuring = replace(self.measuring, axes=moved.axes, zones=tuple(moved.zones), arena=moved.arena)
         if (ruler := self.ruler) is not None:
             start, end = (change.of_position(xy, pixel_aspect) for xy in (ruler.start, ruler.end))
             ruler = ruler._replace(start=start, end=end)
         return VideoSetup(ruler, measuring)
 
     def placed(
-        self, video: Path, others: Iterable[tuple[Path, Camera | None]], placer: Placer, pixel_aspect: float
+        self, video: Path, others: Iterable[CameraVideo], placer: Placer, pixel_aspect: float
     ) -> "VideoSetup":
-        """Find its place, if it waits for that, by another video of its camera. It waits on without one.
+        """Find its place, if it waits for that. It waits on without a video to compare it with.
 
         Raises ValueError or OSError if a video cannot be read.
         """
         own = self.camera
-        if own is None or own.placing is not Placing.WAITING or not video.is_file():
+        if own is None or not own.is_waiting or not video.is_file():
             return self
-        anchors = [
-            (path, one) for path, one in others if one and one.key == own.key and one.placing in PLACED
-        ]
-        anchors.sort(key=lambda anchor: PLACED.index(anchor[1].placing))
-        for picture, anchor in anchors:
-            if picture.is_file():
-                there = self.moved_to(replace(anchor, dragged=UNMOVED), pixel_aspect)
-                ends = [there.ruler.start, there.ruler.end] if there.ruler else []
-                step = placer.find(picture, video, places_of(Setup(**there.shared), pixel_aspect, ends))
-                if step is None:
-                    return self.with_camera(replace(own, placing=Placing.LOST))
-                is_unmoved = step == UNMOVED and anchor.placing is not Placing.MOVED
-                placing = Placing.UNMOVED if is_unmoved else Placing.MOVED
-                return self.moved_to(
-                    replace(own, placing=placing, found=step.after(anchor.found)), pixel_aspect
-                )
+        for picture, found in _anchors(own, others):
+            there = self.moved_to(replace(own, found=found), pixel_aspect)
+            ends = [there.ruler.start, there.ruler.end] if there.ruler else []
+            step = placer.find(picture, video, places_of(Setup(**there.shared), pixel_aspect, ends))
+            if step is None:
+                return self.with_camera(replace(own, placing=Placing.LOST))
+            placing = Placing.UNMOVED if step == found == UNMOVED else Placing.MOVED
+            return self.moved_to(replace(own, placing=placing, found=step.after(found)), pixel_aspect)
         return self
 
     def for_table(self, pixel_aspect: float, names: Mapping[int, str | int]) -> Setup:
@@ -107,6 +107,22 @@ class VideoSetup(NamedTuple):
         if axes is not None and isinstance(axes.origin, int):
             axes = replace(axes, origin=names[axes.origin])
         return Setup(**self.shared | {"scale": scale, "axes": axes})
+
+
+def _anchors(camera: Camera, videos: Iterable[CameraVideo]) -> Iterator[tuple[Path, Placement]]:
+    """Yield the video of a camera's picture, and then those in which its setup has been found."""
+    videos = list(videos)
+    for video in videos:
+        if video.sample == camera.picture != "" and video.path.is_file():
+            yield video.path, UNMOVED
+    for path, _, own in videos:
+        if (
+            own
+            and own.key == camera.key
+            and own.placing in (Placing.UNMOVED, Placing.MOVED)
+            and path.is_file()
+        ):
+            yield path, own.found
 
 
 def places_of(setup: Setup, pixel_aspect: float, more: Iterable[Any] = ()) -> Complex[np.ndarray, " K"]:
