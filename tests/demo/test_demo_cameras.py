@@ -167,6 +167,12 @@ def test_a_stated_setup_is_not_said_to_have_followed(folder):
     assert "one frame size" in note
 
 
+def test_a_drag_that_shrinks_the_ruler_to_nothing_is_refused(study):
+    assert (
+        study.client.post(f"{study.urls[0]}/camera/drag", json={"step": [0.002, 0, 0, 0]}).status_code == 400
+    )
+
+
 def test_a_drag_in_the_first_video_moves_no_other(study):
     study.ask(0, "POST", "/camera/drag", step=[1, 0, 30, 0])
     study.ask(SAME, "POST", "/camera/place")

@@ -273,8 +273,8 @@ def test_what_is_no_project_is_refused(client, save):
     for content in damaged + [changed(points=points) for points in ([{}], 7, no_query)]:
         refused(upload(client, content), 400, "is no project of ReTracker, or is damaged")
     refused(upload(client, changed(version=99)), 400, "saved by a newer ReTracker (version 99")
-    ruler = {"start": [0, 0], "end": [0, 999], "length": 1, "unit": "m"}
-    refused(upload(client, changed(ruler=ruler)), 400, "outside the frame")
+    ruler = {"start": [5, 5], "end": [5, 5], "length": 1, "unit": "m"}
+    refused(upload(client, changed(ruler=ruler)), 400, "is damaged")
 
 
 def test_scripts_are_served_as_such_whatever_the_system_calls_them(connect):

@@ -196,11 +196,11 @@ def test_of_two_rounds_under_two_names_the_later_is_exported(run):
     assert exported_x() == pytest.approx(20)
 
 
-@pytest.mark.parametrize(("place", "is_said"), [(shutil.move, True), (shutil.copy, False)])
-def test_a_video_that_has_moved_is_said_to_lack_its_corrections(run, place, is_said):
+@pytest.mark.parametrize(("place", "keeps"), [(shutil.move, True), (shutil.copy, False)])
+def test_a_video_that_has_moved_keeps_its_corrections_but_a_copy_has_none(run, place, keeps):
     run(f"{DAY1} --keyframes {table('day1.csv')}")
     place("videos/day1.mp4", "a")
-    assert ("lack the corrections" in run("track a/day1.mp4 --out out")) == is_said
+    assert ("keeps its earlier corrections" in run("track a/day1.mp4 --out out")) == keeps
 
 
 def test_a_further_format_is_said_to_lack_the_edits_of_the_arrays(run):

@@ -16,7 +16,7 @@ from retracker.study.table.zones import Polygon
 
 MAX_CAUSES = 3
 SHORTER = 0.99  # of a trial; cameras that are set to its length stop a few frames early
-OUTDATED = "The tracks of {} are outdated. Press Continue in the app, or run retracker track again."
+OUTDATED = "The tracks of {names} are outdated. Press Continue in the app, or run retracker track again."
 ON_PLACING = {
     Placing.MOVED: "The picture has moved or has another size in {}. The setup has followed it.",
     Placing.LOST: "The setup could not be placed in {}, whose picture does not match. Check its zones.",
@@ -93,7 +93,10 @@ class Notes:
 
     def sentences(self) -> list[str]:
         notes = [f"Left out {failure}." for failure in self._failures()]
-        notes += [sentence.format(_counted(names)) for sentence, names in self._by_sentence.items()]
+        notes += [
+            sentence.format(_counted(names), names=listed(names))
+            for sentence, names in self._by_sentence.items()
+        ]
         if self._leaps:
             notes.append(LEAPS.format(_counted([_with_frames(*one) for one in self._leaps.items()])))
         if len(self._by_parts) > 1:

@@ -69,11 +69,12 @@ class VideoSetup(NamedTuple):
         return self.moved_by(change, pixel_aspect).with_camera(camera)
 
     def moved_by(self, change: Placement, pixel_aspect: float) -> "VideoSetup":
+        """Raises ValueError if that leaves nothing of the ruler."""
         moved = placed_setup(Setup(**self.shared), change, pixel_aspect)
         measuring = replace(self.measuring, axes=moved.axes, zones=tuple(moved.zones), arena=moved.arena)
         if (ruler := self.ruler) is not None:
             start, end = (change.of_position(xy, pixel_aspect) for xy in (ruler.start, ruler.end))
-            ruler = ruler._replace(start=start, end=end)
+            ruler = Ruler.of(start, end, ruler.length, ruler.unit)
         return VideoSetup(ruler, measuring)
 
     def placed(
