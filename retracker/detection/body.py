@@ -25,7 +25,6 @@ MAX_RESIZE = 2.0  # how much larger or smaller than in most labels a body may ge
 ASYMMETRY = 0.1  # body lengths between the parts and their partners in a mirror, on average
 LOOSE_ROOM = 0.3  # body lengths that are added to the sides of a loose body's crop
 OTHER_SIDE = {"left": "right", "right": "left", "l": "r", "r": "l"}
-HARMFUL = 2.0  # times as much as in the frames, from which neighbouring parts vary too much in posed crops
 HARMLESS = 0.2  # radians, or a share of the size, by which the training varies every crop anyway
 IN_PLACE = 0.9  # share of the labels that one crop holds, if their subject stays in place
 USUAL_TURN = 0.5  # radians, or a share of the size, beyond which the camera of such a subject has moved
@@ -174,7 +173,7 @@ def is_pose_harmful(
     links = animals - animals[:, distances.argmin(1)]
     links[links == 0] = np.nan
     in_frames, in_crops = log_variance(links), log_variance(links / turns[:, None])
-    is_worse = (in_crops > HARMFUL * in_frames + HARMLESS**2)[np.isfinite(links).sum(0) > 2]
+    is_worse = (in_crops > in_frames + HARMLESS**2)[np.isfinite(links).sum(0) > 2]
     return bool(2 * is_worse.sum() > len(is_worse))
 
 
