@@ -71,7 +71,9 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
         body = adapted_body(earlier.body, origins, animals, limits)
     else:
         body = learn_body(animals, min(labels.frames[0].image.shape[:2]), limits)
-    body = with_place(with_partners(body, labels.parts), animals)
+    body = with_partners(body, labels.parts)
+    if earlier is None or earlier.body.place is not None:
+        body = with_place(body, animals)
     body = replace(body, has_heading=len(labels.parts) > 1 and not body.is_upright)
     labels = with_remark_on_lone_labels(labels).with_remarks(*remarks_on_bodies(labels, body))
     return Lesson(labels=labels, body=body, earlier=earlier, origins=origins)
@@ -87,9 +89,12 @@ def body_of_landmarks(lesson: Lesson) -> Body:
 
 
 def with_habits(learnt: Detector, lesson: Lesson) -> Detector:
-    """Give a detector what its labels say of its animals beside the net: place, heading and postures."""
-    body = replace(learnt.body, place=lesson.body.place, has_heading=lesson.body.has_heading)
-    if not lesson.is_in_place:
+    """Give a detector what its labels say of its animals beside the net: their heading and postures.
+
+    Only one that has kept its usual place gets postures.
+    """
+    body = replace(learnt.body, has_heading=lesson.body.has_heading)
+    if body.place is None or not lesson.is_in_place:
         return replace(learnt, body=body)
     animals = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
     if (earlier := lesson.earlier) is None:

@@ -1,8 +1,8 @@
 """The training of one body's net.
 
 There are two rounds on one schedule. The first leaves some labelled frames out, and ends with a report on
-them. The second learns from all. For a subject in place whose crop has proved too fine, the second begins the
-schedule again, with a new net in a reduced crop.
+them. The second learns from all. For a subject in place whose net has proved imprecise, the second begins the
+schedule again, with a new net in a reduced crop. Only such a subject keeps its usual place.
 """
 
 import json
@@ -121,12 +121,13 @@ class Run:
             self.assess(
                 self.trained(others, held_out, max(1, round(cfg.first_round * cfg.total_steps))), held_out
             )
-        if not held_out:
-            return self.trained(self.examples, [], cfg.total_steps)
-        stored = json.loads((self.folder / REPORT).read_text(encoding="utf-8"))
+        stored = json.loads((self.folder / REPORT).read_text(encoding="utf-8")) if held_out else {}
         if "zoom" in stored:
             self.reduce_crop(stored.pop("zoom"))
-        return replace(self.trained(self.examples, [], cfg.total_steps), report=Report(**stored))
+        elif self.may_zoom:  # a precise net gains nothing by its usual place or the postures, and errs more
+            self.body = replace(self.body, place=None)
+        detector = self.trained(self.examples, [], cfg.total_steps)
+        return replace(detector, report=Report(**stored) if stored else None)
 
     def reduce_crop(self, zoom: float) -> None:
         """Give the second round its own crop and net. A net that has learnt the finer crop gains little."""

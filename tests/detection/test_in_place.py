@@ -20,6 +20,7 @@ from retracker.detection import run
 from retracker.detection.body import CropLimits, Pose, learn_body, with_place, zoom_for, zoomed
 from retracker.detection.decoding import Candidates
 from retracker.detection.earlier import NEW, adapted_body
+from retracker.detection.lessons import with_habits
 from retracker.detection.postures import Postures, learn_postures
 from retracker.detection.report import Report
 
@@ -45,6 +46,14 @@ def body_of(animals):
 )
 def test_only_parts_that_move_apart_get_a_window(animals, is_window):
     assert body_of(animals).is_window == is_window
+
+
+def test_parts_that_wobble_by_themselves_get_a_window_if_a_fitted_turn_adds_to_that():
+    rng = np.random.default_rng(0)
+    hand = 60 * np.exp(1j * rng.normal(0, 0.3, (200, 1)))
+    hand_and_knob = np.hstack([hand, 0 * hand]).repeat(2, axis=1)
+    links = 10 * np.exp(1j * rng.normal(0, 0.4, (200, 2))).repeat(2, axis=1)
+    assert body_of(hand_and_knob + links * [0, 1, 0, 1]).is_window  # variances of 0.16 and 0.16 + 0.09
 
 
 def test_a_window_keeps_its_direction_and_its_size():
@@ -192,6 +201,25 @@ def test_an_imprecise_net_starts_again_in_a_reduced_crop(restarted):
     assert prod(restarted.detector.body.size) == pytest.approx(12000, rel=0.2)
 
 
+def test_an_imprecise_net_gets_the_usual_place_and_the_postures(restarted):
+    assert restarted.detector.body.place is not None and restarted.detector.postures is not None
+
+
+def test_a_precise_net_gets_neither(file):
+    detector = retracker.read_detector(file)
+    assert (detector.body.place, detector.postures) == (None, None)
+
+
+def test_a_net_that_was_not_tested_gets_neither(file):
+    detector = retracker.learn(file.parent, overrides=[*QUICK, "total_steps=2", "data.held_out=0"])
+    assert (detector.body.place, detector.postures) == (None, None)
+
+
+def test_hard_frames_give_neither_to_a_precise_net_that_goes_on(learn_imprecisely, file):
+    detector = learn_imprecisely(earlier=file)
+    assert (detector.body.place, detector.postures) == (None, None)
+
+
 def test_the_progress_of_a_run_that_starts_again_never_falls(restarted):
     assert restarted.shares == sorted(restarted.shares) and restarted.shares[-1] == 1
 
@@ -218,27 +246,37 @@ def test_a_second_round_that_began_in_the_full_crop_ends_in_it(learn_imprecisely
     assert prod(learn_imprecisely(folder=tmp_path).body.size) > 20000
 
 
-@pytest.mark.parametrize("lost", ["report", "postures"])
-def test_learning_again_from_the_same_labels_keeps_the_crop_and_the_postures(file, lost):
-    earlier = retracker.read_detector(file)
-    given = replace(earlier, **{lost: None})
-    again = retracker.learn(file.parent, earlier=given, overrides=[*QUICK, "total_steps=2"])
-    assert (again.body.size, again.postures.noise) == (earlier.body.size, earlier.postures.noise)
+@pytest.fixture(scope="module")
+def lessons(file, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("planned")
+    return learning.planned(folder, file.parent, None, None, learning.Listener(say=print), QUICK).lessons
 
 
-def test_a_finished_run_of_an_earlier_release_gets_its_place_and_postures(file, tmp_path):
-    lessons = learning.planned(tmp_path, file.parent, None, None, learning.Listener(say=print), QUICK).lessons
+@pytest.fixture(scope="module")
+def stored(file, lessons):
+    """A precise detector with its usual place and postures, as release 0.7.0 stored it."""
     detector = retracker.read_detector(file)
-    replace(detector, body=replace(detector.body, place=None), postures=None).save(tmp_path / "a.safetensors")
+    body = replace(detector.body, place=lessons[0].body.place)
+    return with_habits(replace(detector, body=body), lessons[0])
+
+
+@pytest.mark.parametrize("lost", ["report", "postures"])
+def test_learning_again_from_the_same_labels_keeps_the_crop_and_the_postures(file, stored, lost):
+    given = replace(stored, **{lost: None})
+    again = retracker.learn(file.parent, earlier=given, overrides=[*QUICK, "total_steps=2"])
+    assert (again.body.size, again.postures.noise) == (stored.body.size, stored.postures.noise)
+
+
+def test_a_finished_run_keeps_its_place_and_its_postures(stored, lessons, tmp_path):
+    stored.save(tmp_path / "a.safetensors")
     again = learning.finished(tmp_path / "a.safetensors", lessons)
-    assert again.body.place is not None and again.postures is not None
+    assert (again.body.place, again.postures.noise) == (stored.body.place, stored.postures.noise)
 
 
-def test_a_saved_detector_keeps_its_window_its_place_and_its_postures(file, tmp_path):
-    detector = replace(retracker.read_detector(file), postures=replace(sliding(0.5), **FIVE_PARTS))
-    detector.save(tmp_path / "a.safetensors")
+def test_a_saved_detector_keeps_its_window_its_place_and_its_postures(stored, tmp_path):
+    replace(stored, postures=replace(sliding(0.5), **FIVE_PARTS)).save(tmp_path / "a.safetensors")
     again = retracker.read_detector(tmp_path / "a.safetensors")
-    assert (again.body.is_window, again.body.place) == (True, detector.body.place)
+    assert (again.body.is_window, again.body.place) == (True, stored.body.place)
     assert (again.postures.modes == FIVE_PARTS["modes"]).all() and again.postures.noise == 0.5
 
 
