@@ -55,7 +55,7 @@ eight:
 further:
   method: >-
     python -m retracker.eval benchmark=tracks_folder on the test videos of the model card, one click;
-    a kind is the mean of its videos
+    a kind is the mean of its videos, and the mean of the videos weights each kind by their number
   machine: x86 CPU
   columns: [right / wrong, videos, "`tiny`", "`dino`", Lucas-Kanade]
   rows:
@@ -65,6 +65,7 @@ further:
     - [look-alikes, 2, 71.2 / 17.9, 77.3 / 13.4, 42.7 / 17.3]
     - [small and fast, 2, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
     - [tissue and materials, 1, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
+    - [mean of the videos, 12, 64.2 / 8.9, 71.2 / 8.9, 39.7 / 32.5]
     - [mean of these kinds, "", 72.2 / 8.0, 77.3 / 8.1, 45.8 / 28.5]
 
 dogman:
