@@ -24,7 +24,7 @@ from retracker.checkpoint.settings import with_preset_settings, with_settings
 from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
 from retracker.heartbeat import note_phase
-from retracker.media.files import write_text
+from retracker.media.files import file_digest, write_text
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
@@ -48,7 +48,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     if cfg.resume is None:
         shutil.rmtree(folder, ignore_errors=True)
     finished = folder / FINISHED
-    if finished.exists() and tracker.exists() and finished.read_text("utf-8") == digest_of_bytes(tracker):
+    if finished.exists() and tracker.exists() and finished.read_text("utf-8") == file_digest(tracker):
         return tracker
 
     if cfg.train_network:
@@ -62,7 +62,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     save_safetensors(net, net.config, tracker)
     if lacking := missing_stages(net):
         log.info("the tracker has no net for %s", ", ".join(lacking))
-    finished.write_text(digest_of_bytes(tracker), "utf-8")
+    finished.write_text(file_digest(tracker), "utf-8")
     shutil.rmtree(fitting.folder, ignore_errors=True)
     update_summary(tracker.parent)
     return tracker
@@ -114,11 +114,6 @@ def fingerprint(cfg: DictConfig, net: ReTracker) -> str:
     settings["data"] = {key: value for key, value in whole["data"].items() if key not in OF_LOADERS}
     text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), settings], default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:8]
-
-
-def digest_of_bytes(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def build_parts(cfg: DictConfig) -> dict[str, Part]:

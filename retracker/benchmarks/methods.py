@@ -33,6 +33,7 @@ from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
+from retracker.media.files import file_digest
 from retracker.media.sources import FrameSource
 from retracker.models.descriptor import boost
 from retracker.tracking.checks import check_tracker
@@ -260,12 +261,6 @@ def _portable(value: Any) -> Any:
         return value
     digest = code_digest(path) if path.is_dir() else file_digest(path)
     return f"{path.name}, sha256 {digest[:16]}"
-
-
-def file_digest(path: Path) -> str:
-    """The SHA-256 of a file's content."""
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def code_digest(folder: Path) -> str:

@@ -8,11 +8,11 @@ from omegaconf import OmegaConf
 from torch import Tensor
 
 from retracker import checkpoint
-from retracker.benchmarks.methods import choices, file_digest, load_method
+from retracker.benchmarks.methods import choices, load_method
 from retracker.benchmarks.peer_nets import device_of
 from retracker.benchmarks.protocol import NamedMethod, Tracked
 from retracker.configuration import config_dir
-from retracker.media.files import existing_file
+from retracker.media.files import existing_file, file_digest
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.video import track
 

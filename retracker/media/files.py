@@ -114,6 +114,12 @@ def _open_lock(path: Path) -> BinaryIO:
     return path.open("ab")
 
 
+def file_digest(path: Path) -> str:
+    """The SHA-256 of a file's contents."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
 def fingerprint(paths: Sequence[Path]) -> str:
     """A hash that changes with these files: of their contents or, if large, of their sizes and times."""
     statuses = [path.stat() for path in paths]

@@ -4,7 +4,6 @@ An image is known by its contents, because users add, remove and renumber the fi
 """
 
 import csv
-import hashlib
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -15,7 +14,7 @@ from unicodedata import normalize
 
 import numpy as np
 
-from retracker.media.files import replacing, seen_from
+from retracker.media.files import file_digest, replacing, seen_from
 from retracker.media.folders import pictures_named
 from retracker.media.sources import FrameSource, ImageFiles, Window
 from retracker.media.stills import Stills
@@ -40,8 +39,8 @@ def describe_images(source: FrameSource, num_frames: int) -> dict[str, Any]:
 
 def checksum_of(file: Path) -> str:
     """A short hash of a file's contents; empty if it cannot be read."""
-    with suppress(OSError), file.open("rb") as opened:
-        return hashlib.file_digest(opened, "sha256").hexdigest()[:CHECKSUM_DIGITS]
+    with suppress(OSError):
+        return file_digest(file)[:CHECKSUM_DIGITS]
     return ""
 
 

@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Mapping, Sequence
-from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,6 +10,7 @@ from torch import nn
 from retracker import shell
 from retracker.detection.detector import Detector, read_detector
 from retracker.media.camera import source_name
+from retracker.media.files import file_digest
 from retracker.media.folders import is_video, pictures_in
 from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource, Window
@@ -118,7 +118,7 @@ class DetectorFacts(NamedTuple):
 
 def facts_of(args: TrackOptions, detector: Detector) -> DetectorFacts:
     assert args.queries is not None
-    return DetectorFacts(sha256(args.queries.read_bytes()).hexdigest(), detector.keyframes.tolist())
+    return DetectorFacts(file_digest(args.queries), detector.keyframes.tolist())
 
 
 def run(

@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import asdict, replace
 from functools import lru_cache
-from hashlib import file_digest
 from http import HTTPStatus
 from io import BytesIO
 from itertools import chain
@@ -20,7 +19,7 @@ from typing import Any
 import numpy as np
 
 from retracker.detection.detector import Detector
-from retracker.media.files import archive_read, sample_of
+from retracker.media.files import archive_read, file_digest, sample_of
 from retracker.media.labels.formats.project import (
     ABOUT,
     SUFFIX,
@@ -157,8 +156,7 @@ def digest_of(path: Path) -> str:
 
 @lru_cache(maxsize=1024)  # a project is saved again and again
 def _digest(path: Path, _version: tuple) -> str:
-    with path.open("rb") as file:
-        return file_digest(file, "sha256").hexdigest()
+    return file_digest(path)
 
 
 class Project:
