@@ -20,12 +20,12 @@ from retracker.matching.matcher import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches,
 from retracker.matching.pair import FLAT_LEVELS
 from retracker.matching.panorama import stitch
 from retracker.matching.ransac import THRESHOLD_PX, Geometry, NoGeometryError, check_options, verify
-from retracker.media.files import write_npz
+from retracker.media.files import folded, write_npz
 from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
 from retracker.shell import say
 from retracker.study.batch.tables import POSITION, parse_points, read_queries
-from retracker.study.videos.output_names import folded, note_inputs, unused_stem
+from retracker.study.videos.output_names import note_inputs, unused_stem
 from retracker.tracking.checks import check_probability
 from retracker.visualize.drawing import to_array, to_image
 

@@ -10,6 +10,7 @@ from retracker import shell
 from retracker.configuration import quoted
 from retracker.host import MISTAKE, STOPPED
 from retracker.media.camera import source_name
+from retracker.media.files import folded
 from retracker.media.sources import Window
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
 from retracker.shell import say
@@ -21,7 +22,6 @@ from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
 from retracker.study.videos.inputs import Video, is_live, videos_named
-from retracker.study.videos.output_names import folded
 from retracker.tracking.checks import check_probability, check_tracker
 
 

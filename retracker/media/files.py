@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, BinaryIO
+from unicodedata import normalize
 
 import numpy as np
 
@@ -201,6 +202,11 @@ def seen_from(folder: Path, path: str) -> str:
         return Path(os.path.relpath(os.path.realpath(path), folder.resolve())).as_posix()
     except ValueError:  # on another drive
         return os.path.realpath(path)
+
+
+def folded(name: str) -> str:
+    """Drop what file systems differ in: capitals, and how accents are stored."""
+    return normalize("NFC", name).casefold()
 
 
 def existing_file(path: str | Path) -> Path:

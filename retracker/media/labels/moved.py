@@ -7,10 +7,11 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path, PureWindowsPath
 
+from retracker.media.files import folded
 from retracker.media.folders import is_result, is_video, own_pictures_in, pictures_in, videos_below
 from retracker.media.image import TiffPages
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
-from retracker.media.labels.pairings import folded, folded_parts
+from retracker.media.labels.pairings import folded_parts
 from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, folder_of, stem_of
 from retracker.media.stills import Stills
 from retracker.media.tracked_images import checksum_of

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
-from unicodedata import normalize
 
+from retracker.media.files import folded
 from retracker.media.labels.records import existing_spelling
 from retracker.media.text_tables import Row, open_sheet
 
@@ -56,11 +56,6 @@ def _pairings_in(home: Path) -> dict[Parts, Pairing]:
         return {}
     state = table.stat()
     return _read(table.absolute(), state.st_mtime_ns, state.st_size)
-
-
-def folded(name: str) -> str:
-    """Drop what file systems differ in: capitals, and how accents are stored."""
-    return normalize("NFC", name).casefold()
 
 
 def folded_parts(path: str) -> Parts:

@@ -7,9 +7,10 @@ from functools import cache, cached_property
 from pathlib import Path, PureWindowsPath
 from typing import Any, NamedTuple, TypeVar
 
+from retracker.media.files import folded
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.copies import are_copies
-from retracker.media.labels.pairings import Pairing, folded, folded_parts, pairing_of
+from retracker.media.labels.pairings import Pairing, folded_parts, pairing_of
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo
 
 Item = TypeVar("Item")

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from retracker.media.camera import source_name
+from retracker.media.files import folded
 from retracker.media.folders import pictures_named
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
@@ -26,7 +27,7 @@ from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
 from retracker.shell import say
 from retracker.study.videos.inputs import Video, is_live
-from retracker.study.videos.output_names import folded, possible_names
+from retracker.study.videos.output_names import possible_names
 from retracker.types import VideoTracks
 
 ALONE = "track the video that it corrects by itself"

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import torch
 
 from retracker import host, shell
+from retracker.media.files import folded
 from retracker.study.batch.forecast import Forecast
 from retracker.study.batch.many_videos import Batch
 from retracker.study.batch.one_video import Outcome
@@ -22,7 +23,6 @@ from retracker.study.batch.options import TrackOptions
 from retracker.study.videos.following import planned_names
 from retracker.study.videos.inputs import Video
 from retracker.study.videos.listing import KeyframeRows
-from retracker.study.videos.output_names import folded
 
 REPORT_EVERY_S = 0.3
 NICENESS = 5  # labelling and reviewing come first

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from retracker.detection.detector import Detector
 from retracker.media.extracted_frames import VIDEOS
-from retracker.media.files import sample_of
+from retracker.media.files import folded, sample_of
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import PROJECT, SUFFIX
 from retracker.study.project.descriptions import UNREADABLE, About, edits_hash
@@ -24,7 +24,7 @@ from retracker.study.videos.contents import KnownVideo, moved_videos
 from retracker.study.videos.following import ENDING, moved_results
 from retracker.study.videos.importing import contents_of
 from retracker.study.videos.listing import UNUSED, KeyframeRows, Summary, summary_of
-from retracker.study.videos.output_names import folded, output_names, owner_of
+from retracker.study.videos.output_names import output_names, owner_of
 from retracker.study.videos.result_files import files_named
 from retracker.study.videos.result_folder import Result, ResultFolder, Stamp, stamp_of
 

@@ -6,14 +6,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from retracker.media.files import lock_file, open_npz
+from retracker.media.files import folded, lock_file, open_npz
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.records import listed
 from retracker.shell import say
 from retracker.study.videos.contents import KnownVideo, moved_videos
 from retracker.study.videos.output_names import (
     HIDDEN,
-    folded,
     output_names,
     owner_of,
     possible_names,

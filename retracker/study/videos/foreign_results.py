@@ -5,10 +5,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path, PureWindowsPath
 
+from retracker.media.files import folded
 from retracker.media.folders import folders_below, is_video
 from retracker.media.series import natural_order
 from retracker.study.videos.analyses import Analysis, analyses_in
-from retracker.study.videos.output_names import folded
 
 PREDICTIONS = "predictions"  # the folder in which SLEAP keeps them
 TRACKED = "ReTracker's own result of the same video comes first"

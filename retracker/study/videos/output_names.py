@@ -8,10 +8,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, count
 from pathlib import Path
-from unicodedata import normalize
 
 from retracker.media.camera import source_name
-from retracker.media.files import open_npz, seen_from, write_text
+from retracker.media.files import folded, open_npz, seen_from, write_text
 from retracker.media.folders import is_result
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.study.videos.inputs import is_live
@@ -106,11 +105,6 @@ def note_inputs(result: Path, inputs: Sequence[Path]) -> None:
     with suppress(OSError):  # the result matters more
         sources = [seen_from(result.parent, str(path)) for path in inputs]
         write_text(_note_beside(result), json.dumps(sources))
-
-
-def folded(name: str) -> str:
-    """A name as the file systems of Windows and macOS compare it."""
-    return normalize("NFC", name).casefold()
 
 
 def numbered(name: str) -> Iterator[str]:

@@ -20,6 +20,7 @@ from retracker.media.files import (
     BROKEN_ARCHIVE,
     fingerprint,
     flush,
+    folded,
     lock_file,
     open_npz,
     remove_partial_files,
@@ -30,7 +31,7 @@ from retracker.media.track_formats import TRACK_FORMATS
 from retracker.media.tracked_images import INDEX_ENDING
 from retracker.shell import Stop, say
 from retracker.study.videos import output_names
-from retracker.study.videos.output_names import HIDDEN, folded
+from retracker.study.videos.output_names import HIDDEN
 from retracker.study.videos.reviewed_files import Review, read_review, unreviewed_path
 
 RECORD_VERSION = 1
