@@ -5,6 +5,7 @@ import errno
 import importlib
 import io
 import math
+import mmap
 import os
 import shutil
 import signal
@@ -101,6 +102,19 @@ def peak_memory() -> int:
         return counters[1]
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss if resource else 0
     return peak if sys.platform == "darwin" else 1024 * peak
+
+
+def resident_mb(process: str) -> float:
+    """Resident memory of a process; 0 if it has ended, or without /proc."""
+    try:
+        return int(Path("/proc", process, "statm").read_bytes().split()[1]) * mmap.PAGESIZE / MEGABYTE
+    except OSError:
+        return 0.0
+
+
+def own_memory_mb() -> float:
+    """Resident memory of this process; without /proc, the most that it has had."""
+    return resident_mb("self") or peak_memory() / MEGABYTE
 
 
 def tolerate_any_text() -> None:

@@ -31,7 +31,7 @@ UNIX_NAMES = {
 # They use these only after asking whether there are any.
 ASKING = {"host.py", "data/datamodule.py", "launch/place.py"}
 # They read and write only ASCII: /proc, and JSON.
-ASCII_ONLY = {"launch/place.py", "launch/processes.py", "training/throughput.py", "training/run_record.py"}
+ASCII_ONLY = {"launch/place.py", "launch/processes.py", "training/run_record.py"}
 ASCII_ONLY |= {"tracking/memory.py"}
 
 

@@ -15,7 +15,6 @@ from a copy of its repository (--cotracker FOLDER, random weights), CoTracker3 o
 import argparse
 import json
 import os
-import resource
 import statistics
 import subprocess
 import sys
@@ -42,6 +41,7 @@ from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device
+from retracker.host import own_memory_mb
 from retracker.media.video import iterate_video, write_video
 from retracker.options import add_device
 from retracker.shell import find_device
@@ -50,7 +50,6 @@ from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
 
 WARM_UP = 5  # frames: allocations, caches and thread pools
-MIB = 2**20
 # Forward-backward once per frame, no search for lost points: a yardstick, whatever the baseline becomes.
 PLAIN = LucasKanadeSettings(window=21, pyramid=3, round_trip=2.0, patience=0, likeness=0.8)
 USUAL = (((256, 256), 100), ((480, 640), 100), ((480, 640), 500))  # (height, width) px, points
@@ -303,21 +302,13 @@ def stream(net: nn.Module, video: Tensor, xy: Tensor, num_frames: int) -> dict[s
     started = time.perf_counter()
     for t, _ in enumerate(follow(net, frames, xy)):
         if t == settled:
-            early = resident()
+            early = own_memory_mb()
     seconds = time.perf_counter() - started
-    late = resident()
+    late = own_memory_mb()
     return {"frames": num_frames, "early MiB": early, "late MiB": late} | {
         "growth MiB": late - early,
         "fps": num_frames / seconds,
     }
-
-
-def resident() -> float:
-    """Resident memory of this process now (Linux) or at its peak (elsewhere), MiB."""
-    status = Path("/proc/self/statm")
-    if status.exists():
-        return int(status.read_text().split()[1]) * resource.getpagesize() / MIB
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
 def show(report: dict) -> None:

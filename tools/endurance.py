@@ -10,7 +10,6 @@ compares all other tracks: unless they are the same to the bit, the exit code is
 
 import argparse
 import math
-import resource
 import sys
 import time
 from collections.abc import Iterator
@@ -24,19 +23,18 @@ from torch import Tensor, nn
 
 from retracker.commands.arguments import OneLineParser
 from retracker.devices import net_device
+from retracker.host import own_memory_mb
 from retracker.options import add_device
 from retracker.shell import check_positive, exit_code, load_model, say
 from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 from retracker.visualize.curves import Chart, write_curves
 
-MIB = 2**20
 EVERY = 100  # frames that are reported together
 SETTLED = 50  # frames after which everything that is kept has been allocated
 EARLY = (100, 600)  # frames whose time is compared with that of as many at the end
 MORE = 100  # points that join halfway through
 SIDE = 1200  # px of the picture
-STATM = Path("/proc/self/statm")
 
 
 @dataclass
@@ -112,18 +110,10 @@ def measure(tracker: OnlineTracker, start: Tensor, num_frames: int, size: tuple[
         tracker.step(frame)
         record.cpu_ms.append(1000 * (time.process_time() - before))
         if t == SETTLED or t % EVERY == 0 or t == num_frames:
-            record.memory_mib[t] = resident_bytes() / MIB
+            record.memory_mib[t] = own_memory_mb()
             recent = np.mean(record.cpu_ms[-EVERY:])
             say(f"frame {t}: {record.memory_mib[t]:.1f} MiB resident, {recent:.1f} ms of processor a frame")
     return record
-
-
-def resident_bytes() -> int:
-    """Memory that this process holds now; where the system does not tell, the most that it ever held."""
-    if STATM.exists():
-        return int(STATM.read_text().split()[1]) * resource.getpagesize()
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    return peak if sys.platform == "darwin" else 1024 * peak
 
 
 def summarise(record: Record, arguments: argparse.Namespace) -> None:

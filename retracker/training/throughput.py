@@ -1,21 +1,18 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
 """Speed, memory and where the time of a step goes, over all ranks."""
 
-import mmap
 import multiprocessing
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from itertools import pairwise
-from pathlib import Path
 from typing import NamedTuple
 
 import pytorch_lightning as pl
 import torch
 
-from retracker.host import MEGABYTE, peak_memory
+from retracker.host import MEGABYTE, peak_memory, resident_mb
 
-PROC = Path("/proc")
 PHASES = ("data", "forward_backward", "optimiser", "validation", "saving")
 ON_DEVICE = ("forward_backward", "optimiser")  # queued by the host: only the GPU knows how long they take
 MAX_MARKS = 4096  # that are kept before they are added up
@@ -109,14 +106,6 @@ def peak_memory_mb(device: torch.device) -> float:
     if device.type == "cuda":
         return torch.cuda.max_memory_allocated(device) / MEGABYTE
     return peak_memory() / MEGABYTE
-
-
-def resident_mb(process: str) -> float:
-    """Resident memory of a process; 0 if it has ended, or without /proc."""
-    try:
-        return int((PROC / process / "statm").read_text().split()[1]) * mmap.PAGESIZE / MEGABYTE
-    except OSError:
-        return 0.0
 
 
 def children() -> list[str]:
