@@ -10,7 +10,6 @@ import argparse
 import multiprocessing
 import sys
 import time
-import weakref
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 
@@ -18,14 +17,12 @@ import torch
 from hydra.utils import instantiate
 from rich.console import Console
 from rich.table import Table
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves
-from torch.utils.weak import WeakIdKeyDictionary
 
 from retracker.checkpoint import build_net
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
 from retracker.host import MEGABYTE
+from retracker.training.cost import WorkCounter
 from retracker.types import Noise, Queries, VideoSample
 
 MODES = {  # recompute.encode, recompute.follow, model.detach_after
@@ -99,31 +96,8 @@ def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int,
         own = sum(x.nbytes for p in net.parameters() for x in (p, p.grad) if x is not None)
         torch.cuda.reset_peak_memory_stats()
         return step(torch.cuda.memory_allocated) - own, torch.cuda.max_memory_allocated() - own, min(seconds)
-    with LiveTensors() as live:
-        return step(lambda: live.now), live.most, min(seconds)
-
-
-class LiveTensors(TorchDispatchMode):
-    """Counts the bytes of the tensors that operations have made: those in use now, and the most."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.now = self.most = 0
-        self._known = WeakIdKeyDictionary()
-
-    def __torch_dispatch__(self, function, types, args=(), kwargs=None):
-        made = function(*args, **(kwargs or {}))
-        for value in tree_leaves(made):
-            if isinstance(value, torch.Tensor) and value.untyped_storage() not in self._known:
-                storage = value.untyped_storage()
-                self._known[storage] = True
-                self._count(storage.nbytes())
-                weakref.finalize(storage, self._count, -storage.nbytes())
-        return made
-
-    def _count(self, num_bytes: int) -> None:
-        self.now += num_bytes
-        self.most = max(self.most, self.now)
+    with WorkCounter() as counter:
+        return step(lambda: counter.live_bytes), counter.peak_bytes, min(seconds)
 
 
 def random_clips(arguments: argparse.Namespace, frames: int) -> VideoSample:
