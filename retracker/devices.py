@@ -1,5 +1,8 @@
 """Which device a network should run on, and which one it is on."""
 
+import time
+from collections.abc import Callable
+
 import torch
 import torch.nn.functional as F
 from torch import nn
@@ -18,6 +21,13 @@ def best_device(*, to_train: bool = False) -> str:
 def net_device(net: nn.Module) -> torch.device:
     """The device of a network's weights."""
     return next(net.parameters()).device
+
+
+def time_when_done(device: torch.device, clock: Callable[[], float] = time.perf_counter) -> float:
+    """The time in seconds, once a GPU has finished the work that it was given."""
+    if device.type != "cpu":
+        torch.accelerator.synchronize(device)
+    return clock()
 
 
 def has_operators(device: str) -> bool:

@@ -40,7 +40,7 @@ from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotrack
 from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
-from retracker.devices import net_device
+from retracker.devices import net_device, time_when_done
 from retracker.host import own_memory_mb
 from retracker.media.video import iterate_video, write_video
 from retracker.options import add_device
@@ -276,13 +276,6 @@ def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     spent["all"] = time.perf_counter() - started
     spent["rest"] = spent["all"] - sum(spent[name] for name in ("encode", "coarse", "refiner", "memory"))
     return {name: 1000 * value / len(video) for name, value in spent.items()}
-
-
-def time_when_done(device: torch.device) -> float:
-    """The time in seconds, once a GPU has finished the work that it was given."""
-    if device.type != "cpu":
-        torch.accelerator.synchronize(device)
-    return time.perf_counter()
 
 
 def bytes_per_point(net: nn.Module, video: Tensor, xy: Tensor) -> int:

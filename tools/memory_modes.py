@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
 import torch
 from hydra.utils import instantiate
@@ -21,6 +22,7 @@ from rich.table import Table
 from retracker.checkpoint import build_net
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
+from retracker.devices import time_when_done
 from retracker.host import MEGABYTE
 from retracker.training.cost import WorkCounter
 from retracker.types import Noise, Queries, VideoSample
@@ -85,13 +87,12 @@ def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int,
         total.backward()
         return between
 
-    clock, seconds = time.perf_counter if on_gpu else time.process_time, []
+    now = partial(time_when_done, torch.device(device), time.perf_counter if on_gpu else time.process_time)
+    seconds = []
     for _ in range(arguments.steps):
-        started = clock()
+        started = now()
         step(lambda: 0)
-        if on_gpu:
-            torch.cuda.synchronize()
-        seconds.append(clock() - started)
+        seconds.append(now() - started)
     if on_gpu:
         own = sum(x.nbytes for p in net.parameters() for x in (p, p.grad) if x is not None)
         torch.cuda.reset_peak_memory_stats()

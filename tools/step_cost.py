@@ -11,6 +11,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 
 import torch
@@ -23,6 +24,7 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command
+from retracker.devices import time_when_done
 from retracker.host import MEGABYTE
 from retracker.launch.place import choose_precision, uses_gpu
 from retracker.options import add_training_device, training_overrides
@@ -73,11 +75,7 @@ def measure(cfg: DictConfig, repeats: int, clock: Probe) -> dict[str, object]:
     ]
     data_seconds = (clock() - started) / len(batches)
 
-    def now() -> float:
-        if on_gpu:
-            torch.cuda.synchronize(step.device)
-        return clock()
-
+    now = partial(time_when_done, step.device, clock)
     for batch in batches[:WARM_UP]:
         step(batch.to(step.device), now)
     if on_gpu:
