@@ -13,16 +13,14 @@ import numpy as np
 from retracker.defaults import usual_defaults
 from retracker.media.files import replacing
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.formats.project import project_file
 from retracker.progress import progress_bar, with_progress
 from retracker.study.project.points import Kind
-from retracker.study.project.saved_study import results_folder
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.notes import Notes, Oddities, oddities_of
 from retracker.study.table.placer import Placer
 from retracker.study.table.recordings import Chosen, Recording, recording_of, still_columns
 from retracker.study.table.setups import Setup
-from retracker.study.table.study_videos import StudyVideo, study_videos
+from retracker.study.table.study_videos import StudyVideo, results_in, study_videos
 from retracker.study.table.summary import (
     POSITION_COLUMNS,
     VISIT_COLUMNS,
@@ -126,7 +124,7 @@ def summarise(
         list(study.items()) if isinstance(study, Mapping) else _videos_in(Path(study))
     )
     in_folder = [video for _, video in videos if isinstance(video, StudyVideo)]
-    cache = Path() if isinstance(study, Mapping) else _results_of(Path(study))  # tracks alone are not placed
+    cache = Path() if isinstance(study, Mapping) else results_in(Path(study))  # tracks alone are not placed
     setups = TableSetups(stated, in_folder, Placer(cache / PLACING))
     for name, video in with_progress(videos, "measuring", unit="videos"):
         with table.noting_failure(name):
@@ -207,11 +205,6 @@ def _videos_in(folder: Path) -> list[tuple[str, Video]]:
         advice = "name the folder that the app was started with, or the --out of retracker track --save npz"
         raise ValueError(f"{folder}: holds no results; {advice}")
     return [(video.name, video) for video in videos]
-
-
-def _results_of(folder: Path) -> Path:
-    out = results_folder(project_file(folder))
-    return out if out.is_dir() or project_file(folder).is_file() else folder
 
 
 def _read(name: str, video: Video, setup: Setup) -> Recording:

@@ -86,9 +86,7 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     The other results below the folder come last. Raises ValueError if the project is damaged.
     """
     folder = folder.resolve()
-    out = results_folder(project_file(folder))
-    if not (out.is_dir() or project_file(folder).is_file()):
-        out = folder
+    out = results_in(folder)
     study = study_at(out)
     if study is not None:
         source, listed = study.source, study.videos()
@@ -118,6 +116,13 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     for name, cause in foreign.left_out(has_videos=has_videos).items():
         loose.append(StudyVideo.without_result(name, root / name, cause))
     return videos + loose
+
+
+def results_in(folder: Path) -> Path:
+    """Find the folder of a study's results. Any other folder is taken to hold results itself."""
+    project = project_file(folder)
+    out = results_folder(project)
+    return out if out.is_dir() or project.is_file() else folder
 
 
 def is_filmed(video: Path, results: ResultFolder) -> bool:
