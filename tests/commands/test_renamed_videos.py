@@ -11,6 +11,7 @@ from retracker import host, summarise
 from retracker.media.files import write_npz
 from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.video import read_video, write_video
+from retracker.study.videos.following import planned_names
 
 TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"
 FRAMES = {"a.mp4": 4, "b.mp4": 6}  # by their durations, the rows tell which video they are of
@@ -168,6 +169,20 @@ def test_renaming_that_is_killed_is_finished_by_the_next_run(run, monkeypatch, n
     assert rows() == {"a.mp4": 6, "b.mp4": 4}
     assert run(TRACK) == 0
     assert files() == {{"a": "b", "b": "a"}[name[0]] + name[1:]: content for name, content in before.items()}
+
+
+@pytest.mark.parametrize("steps", [[], ["a.mp4 c.mp4"]], ids=["none has moved", "another has moved"])
+def test_a_result_is_read_once_to_find_the_moved_videos(monkeypatch, steps):
+    load, opened = np.load, []
+
+    def noting(file, **options):
+        opened.append(Path(file).name)
+        return load(file, **options)
+
+    rename(*steps)
+    monkeypatch.setattr(np, "load", noting)
+    planned_names(list(map(str, Path("study").glob("*.mp4"))), Path("study/tracks"))
+    assert opened.count("b_tracks.npz") == 1
 
 
 def test_a_result_that_gives_the_queries_keeps_its_name(run):

@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from functools import lru_cache
 from pathlib import Path
 
 from retracker.media.files import folded, lock_file, open_npz
@@ -41,9 +42,18 @@ def is_earlier(file: Path) -> bool:
 def known_video(file: Path) -> KnownVideo:
     """Read which video an .npz is of. Its record knows the latest place."""
     place = owner_of(file.parent, file.name.removesuffix(ENDING)) or ""
-    with suppress(OSError, ValueError), open_npz(file, "tracks") as arrays:
-        return KnownVideo(place, int(arrays["video_bytes"]), str(arrays.get("video_sample", "")))
+    with suppress(OSError):
+        state = file.stat()
+        version = state.st_ino, state.st_size, state.st_mtime_ns
+        return _stated_video(file.absolute(), version)._replace(place=place)
     return KnownVideo(place)
+
+
+@lru_cache(maxsize=2**14)  # if a video has moved, the results are listed again before and after renaming
+def _stated_video(file: Path, _version: tuple) -> KnownVideo:
+    with suppress(ValueError), open_npz(file, "tracks") as arrays:
+        return KnownVideo("", int(arrays["video_bytes"]), str(arrays.get("video_sample", "")))
+    return KnownVideo("")
 
 
 def planned_names(
@@ -51,9 +61,11 @@ def planned_names(
 ) -> list[str]:
     """As ``output_names``, once results have followed these videos, and some others that are not tracked."""
     files = [*map(Path, videos), *others]
-    if remark := follow_videos(out, files, inputs):
-        say(remark)
-    return output_names(videos, out, moved_results(out, files))
+    if moved := moved_results(out, files):
+        if remark := _follow(out, files, inputs):
+            say(remark)
+        moved = moved_results(out, files)
+    return output_names(videos, out, moved)
 
 
 def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
@@ -77,9 +89,12 @@ def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = 
     The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
     ``moved_results`` goes on finding its video.
     """
-    if not moved_results(out, videos):
-        return ""
-    with suppress(OSError), only_writer(out, ALL_NAMES):  # the jobs of a cluster start together
+    return _follow(out, videos, inputs) if moved_results(out, videos) else ""
+
+
+def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> str:
+    """The jobs of a cluster start together, so each looks at the results again when its turn has come."""
+    with suppress(OSError), only_writer(out, ALL_NAMES):
         moved = moved_results(out, videos)
         followers = {name: video for name, video in moved.items() if _may_follow(out, name, video, inputs)}
         return _rename_all(out, followers, _new_names(out, followers, moved, videos))
