@@ -1,6 +1,10 @@
 """A result belongs to a video's contents, and each result in a folder has a row or a note."""
 
+import errno
+import os
+import re
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import av
@@ -8,13 +12,14 @@ import numpy as np
 import pytest
 
 from retracker import host, summarise
-from retracker.media.files import write_npz
+from retracker.media.files import lock_file, write_npz
 from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.video import read_video, write_video
-from retracker.study.videos.following import planned_names
+from retracker.study.videos.following import follow_videos, planned_names
 
 TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"
 FRAMES = {"a.mp4": 4, "b.mp4": 6}  # by their durations, the rows tell which video they are of
+MOVES = {"renamed": ["a.mp4 c.mp4"], "exchanged": ["a.mp4 c.mp4", "b.mp4 a.mp4", "c.mp4 b.mp4"]}
 
 
 def film(path, num_frames):
@@ -29,7 +34,7 @@ def rename(*steps):
 
 
 def exchange():
-    rename("a.mp4 c.mp4", "b.mp4 a.mp4", "c.mp4 b.mp4")
+    rename(*MOVES["exchanged"])
 
 
 def rows(folder="study"):
@@ -169,6 +174,83 @@ def test_renaming_that_is_killed_is_finished_by_the_next_run(run, monkeypatch, n
     assert rows() == {"a.mp4": 6, "b.mp4": 4}
     assert run(TRACK) == 0
     assert files() == {{"a": "b", "b": "a"}[name[0]] + name[1:]: content for name, content in before.items()}
+
+
+@contextmanager
+def held_open(name):
+    """Windows neither renames nor replaces a file that another program has open."""
+    replace = os.replace
+
+    def refusing(source, target):
+        if name in (source.name, target.name) and Path("study/tracks", name).exists():
+            error = PermissionError(errno.EACCES, "it is in use", str(source))
+            error.winerror = 32
+            raise error
+        replace(source, target)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(host, "replace", refusing)
+        yield
+
+
+def follow():
+    return follow_videos(Path("study/tracks"), sorted(Path("study").glob("*.mp4")))
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [("a_tracks.csv", "it is in use"), ("a_tracks.npz", "it is open in another program or write-protected")],
+)
+def test_a_file_that_cannot_be_renamed_is_named_with_the_cause(run, capsys, name, cause):
+    rename("a.mp4 c.mp4")
+    with held_open(name):
+        run(TRACK)
+    failure = f"a_tracks could not follow its video to {Path('study/c.mp4')}"
+    assert capsys.readouterr().out.count(f"{failure} ({Path('study/tracks', name)}: {cause})") == 1
+
+
+def test_a_result_that_another_job_is_writing_is_named():
+    rename("a.mp4 c.mp4")
+    with lock_file(Path("study/tracks/.retracker/a.lock")):
+        [remark] = follow()
+    assert re.match(r"a_tracks could not .* \(another job is writing it\)", remark)
+
+
+def test_a_result_that_is_left_waiting_for_its_name_is_named():
+    exchange()
+    with held_open("a_tracks.csv"):
+        _, remark = follow()
+    assert re.match(r"b_renaming_tracks could not .* \(a_tracks is in the way\)", remark)
+
+
+def test_a_folder_in_which_nothing_can_be_renamed_is_named():
+    rename("a.mp4 c.mp4")
+    Path("study/tracks/.retracker/..writing").mkdir()  # the lock of all names cannot be opened
+    [remark] = follow()
+    assert remark.startswith(f"could not rename the results in {Path('study/tracks')} ")
+
+
+@pytest.mark.parametrize("name", ["a_tracks.csv", "a_tracks.npz"])
+@pytest.mark.parametrize("steps", MOVES.values(), ids=MOVES)
+def test_renaming_is_finished_once_the_file_is_closed(name, steps):
+    before = files()
+    rename(*steps)
+    with held_open(name):
+        follow()
+    follow()
+    stems = {round(8 * row["duration_s"]): Path(row["video"]).stem for row in summarise("study").rows}
+    assert files() == {stems[FRAMES[f"{old[0]}.mp4"]] + old[1:]: content for old, content in before.items()}
+
+
+@pytest.mark.parametrize("name", ["a_tracks.csv", "a_tracks.npz"])
+@pytest.mark.parametrize(("move", "stuck"), [("renamed", "a"), ("exchanged", "ab")])
+def test_tracking_while_a_file_cannot_be_renamed_loses_no_result(run, name, move, stuck):
+    before = {content for file, content in files().items() if file[0] in stuck}
+    rename(*MOVES[move])
+    with held_open(name):
+        run(TRACK.replace("0,30,30", "0,20,20"))
+    follow()
+    assert before <= set(files().values())
 
 
 @pytest.mark.parametrize("steps", [[], ["a.mp4 c.mp4"]], ids=["none has moved", "another has moved"])

@@ -101,7 +101,7 @@ def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
 
 def _find_results(workspace: Workspace) -> None:
     videos = [one.video.path for one in workspace.sessions]
-    if remark := follow_videos(workspace.results.folder, videos):
+    for remark in follow_videos(workspace.results.folder, videos):
         log.warning("%s", remark)
     workspace.results.find_videos(videos)
 

@@ -62,7 +62,7 @@ def planned_names(
     """As ``output_names``, once results have followed these videos, and some others that are not tracked."""
     files = [*map(Path, videos), *others]
     if moved := moved_results(out, files):
-        if remark := _follow(out, files, inputs):
+        for remark in _follow(out, files, inputs):
             say(remark)
         moved = moved_results(out, files)
     return output_names(videos, out, moved)
@@ -83,43 +83,58 @@ def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
     return moved_videos(known, candidates)
 
 
-def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> str:
-    """Name the results of moved videos after them, and return a remark on that, if there were any.
+def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> list[str]:
+    """Name the results of moved videos after them, and return remarks on that and on each failure.
 
     The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
     ``moved_results`` goes on finding its video.
     """
-    return _follow(out, videos, inputs) if moved_results(out, videos) else ""
+    return _follow(out, videos, inputs) if moved_results(out, videos) else []
 
 
-def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> str:
+def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> list[str]:
     """The jobs of a cluster start together, so each looks at the results again when its turn has come."""
-    with suppress(OSError), only_writer(out, ALL_NAMES):
-        moved = moved_results(out, videos)
-        followers = {name: video for name, video in moved.items() if _may_follow(out, name, video, inputs)}
-        return _rename_all(out, followers, _new_names(out, followers, moved, videos))
-    return ""
+    try:
+        with only_writer(out, ALL_NAMES):
+            moved = moved_results(out, videos)
+            followers = {name: one for name, one in moved.items() if _may_follow(out, name, one, inputs)}
+            return _rename_all(out, followers, _new_names(out, followers, moved, videos))
+    except OSError as error:
+        return [f"could not rename the results in {out} after their videos ({_cause_of(error)})"]
 
 
-def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> str:
+def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> list[str]:
     """A result whose name another one gets waits under a third, as two may exchange theirs."""
     wanted = {folded(new) for name, new in names.items() if new != name}
     present = {name: name for name in videos}
-    for name in videos:
-        with suppress(OSError):
-            if folded(name) in wanted:
-                _rename(out, name, name + WAITING)
-                present[name] = name + WAITING
+    causes = {}  # of the failures, by the results' former names
+    for name in [name for name in videos if folded(name) in wanted]:
+        try:
+            _rename(out, name, name + WAITING)
+            present[name] = name + WAITING
+        except OSError as error:
+            causes[name] = _cause_of(error)
 
     occupied = set(map(folded, present.values()))
     changes, kept = [], []
-    for name, video in videos.items():
-        with suppress(OSError):
-            if names[name] == name or folded(names[name]) not in occupied:
-                earlier = _rename(out, present[name], names[name], video)
-                changes += [f"{name}_tracks to {names[name]}_tracks"] if names[name] != name else []
-                kept += [f"; the earlier {names[name]}_tracks is kept as {earlier}_tracks"] if earlier else []
-    return f"renamed results after their videos: {listed(changes)}{''.join(kept)}" if changes else ""
+    for name in [name for name in videos if name not in causes]:
+        new_name = names[name]
+        if new_name != name and folded(new_name) in occupied:
+            causes[name] = f"{new_name}_tracks is in the way"
+            continue
+        try:
+            earlier = _rename(out, present[name], new_name, videos[name])
+        except OSError as error:
+            causes[name] = _cause_of(error)
+            continue
+        changes += [f"{name}_tracks to {new_name}_tracks"] if new_name != name else []
+        kept += [f"; the earlier {new_name}_tracks is kept as {earlier}_tracks"] if earlier else []
+
+    remarks = [f"renamed results after their videos: {listed(changes)}{''.join(kept)}"] if changes else []
+    for name, cause in causes.items():
+        failure = f"{present[name]}_tracks could not follow its video to {videos[name]}"
+        remarks.append(f"{failure} ({cause}); the next run tries again")
+    return remarks
 
 
 def _may_follow(out: Path, name: str, video: Path, inputs: Collection[Path]) -> bool:
@@ -174,6 +189,13 @@ def _rename(out: Path, name: str, new_name: str, video: Path | None = None) -> s
 def _kinds_of(files: ResultFiles) -> list[str]:
     """List the formats that exist under a name, but not a recording such as train_tracks.mp4."""
     return [kind for kind in files.existing() if kind != "mp4" or is_result(files.path(kind))]
+
+
+def _cause_of(error: OSError) -> str:
+    """Name the file and what is wrong with it, without the error's number."""
+    if isinstance(error, BlockingIOError):
+        return "another job is writing it"
+    return f"{error.filename}: {error.strerror}" if error.filename else error.strerror or str(error)
 
 
 def _time_of(file: Path) -> float:

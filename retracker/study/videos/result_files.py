@@ -18,6 +18,7 @@ from typing import Any
 from retracker import host
 from retracker.media.files import (
     BROKEN_ARCHIVE,
+    SavedBeside,
     fingerprint,
     flush,
     folded,
@@ -261,8 +262,13 @@ class ResultFiles:
         path, written = self.path("npz"), self.written.get("npz")
         is_unchanged = self.is_unchanged("npz")
         self._write_record()  # with the former place, or the result would seem to have followed already
-        with suppress(ValueError, *BROKEN_ARCHIVE):  # its reader names the damage
-            restate_video(path, str(video))
+        try:
+            with suppress(ValueError, *BROKEN_ARCHIVE):  # its reader names the damage
+                restate_video(path, str(video))
+        except SavedBeside as error:
+            host.remove(error.spare)  # it would pass for a second result of this video
+            reason = "it is open in another program or write-protected"
+            raise PermissionError(error.errno, reason, str(path)) from None
         if written is not None and is_unchanged:
             self.written["npz"] = replace(written, fingerprint=fingerprint([path]))
             self._write_record()
