@@ -27,7 +27,7 @@ from retracker.heartbeat import note_phase
 from retracker.media.files import file_digest, write_text
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
-from retracker.training.callbacks import SIGNALS, Preempted
+from retracker.training.callbacks import SIGNALS, Preempted, without_announcements
 from retracker.training.parts.fitting import Fitting, Part
 from retracker.training.parts.selection import Selected, Selection, stated_stages
 from retracker.training.summary import TRACKER as TRACKER
@@ -184,7 +184,7 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
     if num_done:
         log.info("fitted by an earlier start: %s", ", ".join(list(parts)[:num_done]))
         net = rebuilt(net, *read_weights(results[num_done - 1]))
-    with without_announcements():
+    with without_announcements():  # else the devices are listed again for each part
         for number, (name, part) in list(enumerate(parts.items()))[num_done:]:
             log.info("part %d of %d: %s", number + 1, len(parts), name)
             note_phase(f"fitting the {name}")
@@ -217,15 +217,3 @@ def stopped_by_signals() -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-
-
-@contextmanager
-def without_announcements() -> Iterator[None]:
-    """Lightning would list the machine's devices again for each part."""
-    announcer = logging.getLogger("pytorch_lightning.utilities.rank_zero")
-    level = announcer.level
-    announcer.setLevel(logging.WARNING)
-    try:
-        yield
-    finally:
-        announcer.setLevel(level)

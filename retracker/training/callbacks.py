@@ -8,7 +8,8 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -477,3 +478,15 @@ class StreamTrace(pl.Callback):
         self.directory.mkdir(parents=True, exist_ok=True)
         with (self.directory / f"rank{trainer.global_rank}.jsonl").open("a") as file:
             file.write(json.dumps(line | {"time": time.time()}) + "\n")
+
+
+@contextmanager
+def without_announcements() -> Iterator[None]:
+    """Drop what Lightning logs for those who configure a trainer, such as its list of the devices."""
+    announcer = logging.getLogger("pytorch_lightning")
+    level = announcer.level
+    announcer.setLevel(logging.WARNING)
+    try:
+        yield
+    finally:
+        announcer.setLevel(level)
