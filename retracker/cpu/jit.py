@@ -5,7 +5,6 @@ others. Numba computes in double precision with Python's numbers, so inner loops
 """
 
 from collections.abc import Callable
-from importlib import import_module
 from inspect import unwrap
 from typing import Any
 
@@ -21,8 +20,6 @@ from retracker.cpu.cache import NUMBA_SETTINGS, KernelCache
 Array = np.ndarray
 # Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
 OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
-# The versions of Numba whose internals ``compiler.py`` was tested with. Others take twice as long to compile.
-TESTED_NUMBA = {(0, 68)}
 
 
 class Unsupported(Exception):
@@ -32,11 +29,11 @@ class Unsupported(Exception):
 def jit(function: Callable) -> Callable:
     """Compile a function of arrays at its first call, and keep the machine code on the disk if possible.
 
-    No index is checked, and only a constant one may count from the end.
+    No index is checked.
     """
     function = unwrap(function)  # without a type checker's wrapper
     options = OPTIONS | {"no_cfunc_wrapper": True}
-    compiled: Any = numba.njit(function, **options, **_pipeline("KernelCompiler"))
+    compiled: Any = numba.njit(function, **options)
     compiled._cache = KernelCache(function)
     return compiled
 
@@ -47,7 +44,7 @@ def inline(function: Callable) -> Callable:
     It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
     """
     options = OPTIONS | {"forceinline": True, "no_cpython_wrapper": True, "no_cfunc_wrapper": True}
-    compiled: Any = numba.njit(unwrap(function), **options, **_pipeline("InlineCompiler"))
+    compiled: Any = numba.njit(unwrap(function), **options)
     if can_compile():
         # Else it is compiled again for each constant that it is given; inlining specialises it anyway.
         specialise = compiled.get_call_template
@@ -58,12 +55,6 @@ def inline(function: Callable) -> Callable:
 def can_compile() -> bool:
     """False with ``NUMBA_DISABLE_JIT``: vectors exist only in compiled code, so PyTorch computes instead."""
     return not NUMBA_SETTINGS.DISABLE_JIT
-
-
-def _pipeline(name: str) -> dict[str, Any]:
-    if numba.version_info.short not in TESTED_NUMBA:
-        return {}
-    return {"pipeline_class": getattr(import_module("retracker.cpu.compiler"), name)}
 
 
 def view(x: Tensor) -> Array:
