@@ -3,7 +3,6 @@
 import hashlib
 import io
 import json
-import logging
 import sys
 import warnings
 from collections.abc import Callable, Iterator, Sequence
@@ -40,7 +39,7 @@ from retracker.overrides import dotted
 from retracker.progress import share_bar, with_progress, write_line
 from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.snapshot import digest_of_tensors
-from retracker.training.callbacks import Preempted
+from retracker.training.callbacks import Preempted, without_announcements
 
 DETECTOR, DIGEST, SHEET = "detector.safetensors", "labels.txt", "labels.png"
 LANDMARKS = "landmarks"  # the folder of their run
@@ -395,12 +394,6 @@ def without_denormals() -> Iterator[None]:
 @contextmanager
 def without_lightnings_notes() -> Iterator[None]:
     """They are for those who configure a trainer."""
-    log = logging.getLogger("pytorch_lightning")
-    level = log.level
-    log.setLevel(logging.WARNING)
-    try:
-        with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", module="pytorch_lightning|lightning_fabric")
-            yield
-    finally:
-        log.setLevel(level)
+    with without_announcements(), warnings.catch_warnings():
+        warnings.filterwarnings("ignore", module="pytorch_lightning|lightning_fabric")
+        yield
