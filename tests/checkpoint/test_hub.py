@@ -7,7 +7,7 @@ from threading import Thread
 
 import pytest
 import torch
-from huggingface_hub import constants
+from huggingface_hub import constants, file_download
 from small_net import save_small_net, small_net
 
 import retracker
@@ -54,6 +54,15 @@ def allow_only(monkeypatch, address):
     monkeypatch.setattr(socket.socket, "connect", guarded(socket.socket.connect, lambda _, place: place))
 
 
+def send_requests_to(monkeypatch, port):
+    address = f"http://127.0.0.1:{port}"
+    template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
+    assert template.startswith(address)
+    for module in (constants, file_download):  # in older versions, the second has a copy of its own
+        monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
+    monkeypatch.setattr(constants, "ENDPOINT", address)
+
+
 @pytest.fixture(autouse=True)
 def hub(tmp_path, monkeypatch):
     with ThreadingHTTPServer(("127.0.0.1", 0), Hub) as server:
@@ -61,11 +70,7 @@ def hub(tmp_path, monkeypatch):
         monkeypatch.setenv("no_proxy", "127.0.0.1")
         server.content = save_small_net(tmp_path).read_bytes()
         server.requests = []
-        address = f"http://127.0.0.1:{server.server_port}"
-        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
-        assert template.startswith(address)
-        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
-        monkeypatch.setattr(constants, "ENDPOINT", address)
+        send_requests_to(monkeypatch, server.server_port)
         monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
         monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
         monkeypatch.setenv("RETRACKER_CACHE", str(tmp_path / "cache"))
@@ -94,10 +99,7 @@ def test_an_address_loads_the_uploaded_weights(address):
 def test_a_request_that_misses_the_stand_in_is_not_sent(monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as other:
         other.setblocking(False)  # noqa: FBT003 -- it has no keyword
-        address = f"http://127.0.0.1:{other.getsockname()[1]}"
-        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
-        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
-        monkeypatch.setattr(constants, "ENDPOINT", address)
+        send_requests_to(monkeypatch, other.getsockname()[1])
         with pytest.raises(pytest.fail.Exception, match="does not hold"):
             retracker.load("hf://ada/net")
         with pytest.raises(BlockingIOError):
