@@ -17,7 +17,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from huggingface_hub import constants
+from huggingface_hub import constants, file_download
 from layouts import kubric, pointodyssey, tapvid
 from layouts.truth import rendered
 from omegaconf import OmegaConf
@@ -107,7 +107,8 @@ def server(tmp_path, monkeypatch):
         )
         server.address = f"http://127.0.0.1:{server.server_port}"
         template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, server.address)
-        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
+        for module in (constants, file_download):  # in older versions, the second has a copy of its own
+            monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
         monkeypatch.setattr(constants, "ENDPOINT", server.address)
         monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -398,7 +399,7 @@ def test_the_client_of_older_hubs_outlasts_faults_too(download, server, monkeypa
         "retracker.data.download.transfer.get_session", pytest.importorskip("requests").Session
     )
     publish("hpatches/all.zip", HPATCHES)
-    server.file_faults = ["cut off", (502, b"", {})]
+    server.file_faults = ["cut off"] * 2 * len(PAUSES) + [(502, b"", {})]
     assert download("hpatches") == 0
 
 

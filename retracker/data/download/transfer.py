@@ -143,6 +143,7 @@ def _streamed(address: str, headers: Mapping[str, str]) -> Iterator[tuple[Any, I
             yield response, response.iter_raw()
     else:  # before version 1.0, the hub's client is that of requests
         with client.get(address, headers=headers, timeout=TIMEOUT_S, stream=True) as response:
+            response.raw.enforce_content_length = False  # else a cut loses the bytes of its last chunk
             yield response, response.iter_content(MEGABYTE)
 
 
