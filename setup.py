@@ -29,11 +29,11 @@ setup(
     install_requires=[
         "av>=18.1.1",
         "einops>=0.8",
-        "aiohttp>=3.9",
+        "aiohttp>=3.10",  # it asks again if a server hangs up
         "filelock>=3.12",
         "fsspec>=2024.2",
-        "h5py>=3.11",
-        "huggingface-hub>=0.25",
+        "h5py>=3.12.1",  # 3.11 has no wheel for Linux on Arm
+        "huggingface-hub>=0.34",  # it brings the command hf, which messages and the manual name
         "hydra-core>=1.3.2",
         "jaxtyping>=0.2.34",
         "jinja2>=3.1",
@@ -44,7 +44,7 @@ setup(
         "omegaconf>=2.3",
         "opencv-python-headless>=4.13",
         "pillow>=10.1",
-        "psutil>=5.9",
+        "psutil>=6",  # the first with a wheel for Linux on Arm
         "pytorch-lightning>=2.6",
         "pyyaml>=6",
         "rich>=13.8",
@@ -52,8 +52,8 @@ setup(
         "scikit-image>=0.24",
         "scipy>=1.13",
         "tensorboard>=2.18",
-        "tifffile>=2023.2.3",
-        "timm>=1.0.21",
+        "tifffile>=2024.4.24",  # older ones fail on big-endian files with NumPy 2
+        "timm>=1.0.23",  # older ones build a part of DINOv3 on the CPU, whatever the device
         "torch>=2.6",
     ],
     extras_require={
@@ -93,7 +93,7 @@ setup(
         "docs": DOCS,
         "export": ["onnx>=1.17", "onnxruntime>=1.20", "onnxscript>=0.5"],
         "fiji": ["roifile>=2024.9.15"],
-        "flash": ["flash-attn>=2.6"],
+        "flash": [],  # attention=flash is torch's own kernel
         "movi": ["tensorflow>=2.16", "tensorflow-datasets>=4.9"],
         "napari": ["napari[pyside6]>=0.6.6"],  # the same Qt as napari-deeplabcut brings
         "poselib": ["poselib>=2.0.4"],
