@@ -35,6 +35,12 @@ remove_left_kernels() {
     done
 }
 
+# The tested versions as constraints for pip.
+# "At most", not "exactly": where a platform or another Python has no such wheel, an older one will do.
+print_limits() {
+    sed -E '/^#/d; s/==([0-9])/<=\1/' requirements_a100.txt constraints.txt
+}
+
 # Install once per state of what is asked for; running a script again costs nothing.
 # An argument names an extra of setup.py that is wanted beside `test`.
 install_retracker() {
@@ -48,8 +54,7 @@ install_retracker() {
         make_environment "$found"
     fi
     rm -f "$stamp"*
-    # "At most", not "exactly": where a platform or another Python has no such wheel, an older one will do.
-    sed -E '/^#/d; s/==([0-9])/<=\1/' requirements_a100.txt constraints.txt >"$limits"
+    print_limits >"$limits"
     if [[ -n "$newest" ]]; then : >"$limits"; fi
     "$PYTHON" -m pip install --quiet --upgrade --constraint "$limits" pip "setuptools>=68" wheel
     "$PYTHON" -m pip install --quiet ${newest:+--upgrade --upgrade-strategy eager} --constraint "$limits" --editable ".[test${extra:+,$extra}]"
