@@ -165,7 +165,8 @@ def install(environment: Environment, args: argparse.Namespace) -> None:
 
     places = [str(environment.site_packages), str(environment.folder / "torch")]
     versions = {canonicalize_name(each.name): each.version for each in metadata.distributions(path=places)}
-    log.info("torch %s, %s", versions["torch"], f"lent by {sys.prefix}" if lent else "newly installed")
+    origin = f"lent by {sys.prefix}" if lent else "newly installed"
+    log.info("torch %s, %s", versions[canonicalize_name("torch")], origin)
     log.info("%s", ", ".join(f"{name} {versions[name]}" for name in names if name != "torch"))
 
 
