@@ -146,6 +146,19 @@ def test_a_last_keyframe_that_is_held_is_one_label_but_a_rest_between_keyframes_
     assert {label.frame for label in file_of(export(tmp_path, still[::-1])).labels} == {0, 1, 2}
 
 
+def test_a_held_shape_is_one_label_also_if_its_last_change_is_no_keyframe(tmp_path):
+    shapes = [shape(min(t, 2), track_id=0, keyframe=t == 0) | {"image_id": t} for t in range(5)]
+    assert {label.frame for label in file_of(export(tmp_path, shapes)).labels} == {0, 1, 2}
+
+
+def test_an_arena_that_is_drawn_once_is_labelled_wherever_the_animal_is(tmp_path):
+    arena = {"id": 2, "name": "arena", "keypoints": ["left", "right"]}
+    shapes = [shape(min(t, 2), track_id=0, keyframe=t <= 2) | {"image_id": t} for t in range(5)]
+    shapes += [shape(0, 36, 2, track_id=1, keyframe=t == 0) | {"image_id": t} for t in range(5)]
+    labels = file_of(export(tmp_path, shapes, categories=[MOUSE, arena])).labels
+    assert [label.frame for label in labels if label.part == "left"] == [0, 1, 2]
+
+
 def test_a_packed_export_is_said_to_need_unpacking(tmp_path):
     packed = make_archive(str(tmp_path / "job"), "zip", export(tmp_path, [shape(1)]))
     with pytest.raises(ValueError, match="unpack it"):

@@ -36,6 +36,7 @@ UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
 INTERPOLATED = "with annotations that CVAT has interpolated taken as labels; check them, or remove them"
+HELD = "without the copies by which CVAT holds a track's last keyframe"
 ONLY_SKELETONS = "CVAT exports only skeletons as keypoints, not shapes of its tool for points"
 VIDEO_FRAME = re.compile(
     r"frame_(\d{6,9})(\.(?:png|jpe?g))?", re.IGNORECASE
@@ -58,6 +59,7 @@ class Instance(NamedTuple):
     keypoints: tuple[tuple[float, float, float], ...]  # x, y and visibility
     score: float | None  # of a prediction
     track: str = ""  # CVAT's id of a shape that goes on through a video
+    is_held: bool = False  # CVAT has copied it from the frame before, and the track never changes again
 
 
 class Still(NamedTuple):
@@ -96,6 +98,7 @@ def read(path: Path, video: LabelledVideo) -> LabelFile | None:
         remarks[TURNED] = [Path(image).name for image in turned]
 
     individuals = _individuals(stills, remarks)
+    stills = _without_held_shapes(stills, individuals, remarks)
     animals = _animal_names(stills, individuals) if frames else {}
     visibilities = {point[2] for still in stills for one in still.instances for point in one.keypoints}
     visible = VISIBLE if VISIBLE in visibilities else OCCLUDED
@@ -204,7 +207,8 @@ def _each_image_once(by_file: dict[Path, list[Still]]) -> list[Still]:
 
 
 def _shapes(still: Still) -> set[Instance]:
-    return {instance._replace(track="") for instance in still.instances}  # each export numbers its tracks
+    """Leave out what depends on the tracks, which each export has of its own."""
+    return {instance._replace(track="", is_held=False) for instance in still.instances}
 
 
 def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
@@ -216,11 +220,10 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
         remarks[f"without the categories that have no keypoints; {ONLY_SKELETONS}"] += bare
     instances = _instances(about[ANNOTATIONS], images, categories, remarks)
     paths = _image_paths([image["file_name"] for image in images.values()], file)
-    stills = []
-    for (key, image), path in zip(images.items(), paths, strict=True):
-        own = tuple(instance._replace(track=track) for instance, track in instances[key].items())
-        stills.append(Still(path, _size(image), own, image["file_name"]))
-    return stills
+    return [
+        Still(path, _size(image), instances[key], image["file_name"])
+        for (key, image), path in zip(images.items(), paths, strict=True)
+    ]
 
 
 def _instances(
@@ -228,26 +231,24 @@ def _instances(
     images: Collection[str],
     categories: dict[str, Category],
     remarks: Remarks,
-) -> dict[str, dict[Instance, str]]:
-    """The animals of each image, each with its track."""
-    instances: dict[str, dict[Instance, str]] = {key: {} for key in images}
+) -> dict[str, tuple[Instance, ...]]:
+    """The animals of each image, each with its track. Equal shapes are one animal."""
+    instances: dict[str, dict[Instance, Instance]] = {key: {} for key in images}
     held = _held_shapes(annotations, images)
     for n, annotation in enumerate(annotations):
         key, called = _id(annotation["image_id"]), f"annotation {annotation.get('id', n)}"
         if key not in images:
             remarks["without the annotations whose images are not listed"].append(called)
-        elif n in held:
-            remarks["without the copies by which CVAT holds a track's last keyframe"].append(called)
         elif float(annotation.get("iscrowd") or 0):
             remarks["without the crowds"].append(called)
         elif instance := _instance(annotation, categories, called):
             track, is_interpolated = _track_of(annotation)
-            instances[key][instance] = track
-            if is_interpolated:
+            instances[key][instance] = instance._replace(track=track, is_held=n in held)
+            if is_interpolated and n not in held:
                 remarks[INTERPOLATED].append(called)
         else:
             remarks["without the annotations that have no keypoints"].append(called)
-    return instances
+    return {key: tuple(own.values()) for key, own in instances.items()}
 
 
 def _labels_without_skeleton(
@@ -263,16 +264,32 @@ def _held_shapes(annotations: list[dict[str, Any]], images: Iterable[str]) -> se
     """Find where CVAT repeats a track's last keyframe, as it does until the track or the video ends."""
     frames = {key: t for t, key in enumerate(images)}
     by_frame = sorted(range(len(annotations)), key=lambda n: frames.get(_id(annotations[n]["image_id"]), -1))
-    keyframes: dict[str, Any] = {}
+    previous: dict[str, Any] = {}
     copies: dict[str, set[int]] = defaultdict(set)
     for n in by_frame:
         track, is_interpolated = _track_of(annotations[n])
         keypoints = annotations[n].get("keypoints")
-        if not is_interpolated:
-            keyframes[track], copies[track] = keypoints, set()
-        elif keypoints == keyframes.get(track):
+        if is_interpolated and keypoints == previous.get(track):
             copies[track].add(n)
+        else:  # a change counts also without the flag of a keyframe
+            previous[track], copies[track] = keypoints, set()
     return set().union(*copies.values())
+
+
+def _without_held_shapes(
+    stills: list[Still], individuals: dict[Category, str], remarks: Remarks
+) -> list[Still]:
+    """An animal has moved on since its last keyframe. Landmarks stay, and count wherever there is a label."""
+    landmarks = {category for category, individual in individuals.items() if individual == NO_ANIMAL}
+    labelled = []
+    for still in stills:
+        kept = tuple(one for one in still.instances if not one.is_held or one.category in landmarks)
+        is_labelled = not all(one.is_held for one in kept)
+        if is_labelled:
+            labelled.append(still._replace(instances=kept))
+        if not is_labelled or kept != still.instances:
+            remarks[HELD].append(PureWindowsPath(still.name).name)
+    return labelled
 
 
 def _track_of(annotation: dict[str, Any]) -> tuple[str, bool]:
@@ -447,7 +464,7 @@ def _labels(
     # CVAT does not name the video, and a job lists only some of its frames, so its length is not known.
     video = stills if frame is None else StoredVideo(size=still.size)
     number = nan if frame is None else frame
-    for category, keypoints, score, track in still.instances:
+    for category, keypoints, score, track, _ in still.instances:
         if category not in individuals:
             continue
         individual = individuals[category] or animals.get((category.name, track), "")
