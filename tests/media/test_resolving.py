@@ -11,7 +11,7 @@ from PIL import Image
 from retracker import read_labels
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.doubts import Kind, sentences
-from retracker.media.labels.pairings import PAIRINGS, pairing_of
+from retracker.media.labels.pairings import PAIRINGS, pairing_of, unused_rows
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.labels.resolving import Evidence, Fit, Wanted, resolve, resolve_all
 from retracker.study.batch.corrected_videos import corrected_videos
@@ -241,6 +241,18 @@ def test_a_row_that_fits_nothing_is_named_if_a_video_is_missing(tmp_path):
     pair("m_1.mp4,../first.mp4\nm2.mp4,../second.mp4", "lab")
     remarks = " ".join(read_labelled_frames([project]).remarks)
     assert "line 2: m_1.mp4" in remarks and "line 3" not in remarks
+
+
+def test_an_unused_row_is_quoted_as_it_was_written():
+    film(Path("first.mp4"))
+    pair("D:\\Lab\\M_1.mp4,first.mp4")
+    assert unused_rows(["D:/Lab/M1.mp4"], Path())[0].endswith("line 2: D:\\Lab\\M_1.mp4")
+
+
+def test_a_row_of_a_folder_is_not_blamed_for_a_file_that_the_folder_lacks():
+    Path("new").mkdir()
+    pair("D:/Lab,new")
+    assert unused_rows(["D:/Lab/m1.mp4"], Path()) == []
 
 
 def as_deeplabcut(photo):

@@ -63,7 +63,9 @@ NO_LABEL = Kind("frames without a label are passed over, and keep any labels of 
 NO_IMAGE = Kind("frames are left out whose image cannot be read", is_loss=True)
 LOST_CROP = Kind("frames are left out whose image is missing and may have been cropped", is_loss=True)
 OTHER_IMAGE = Kind("images that are cropped, or are not their video's frames, are used without it")
-UNUSED_ROW = Kind(f"a row of {PAIRINGS} fits no path of these labels", "check its spelling under from")
+UNUSED_ROW = Kind(
+    f"a row of {PAIRINGS} fits no path of these labels", "if it is meant for them, check its spelling"
+)
 MISSING_IMAGE = Kind("images that are missing are taken from their video")
 DAMAGED_IMAGE = Kind("images that cannot be read are taken from their video")
 OTHER_VIDEO = Kind(

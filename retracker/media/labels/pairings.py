@@ -1,7 +1,7 @@
 """The table beside a file of labels in which a user states where its videos and images are."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
@@ -22,6 +22,7 @@ class Pairing(NamedTuple):
 
     file: Path
     row: str  # the table and the line, for a message
+    stored: str  # the row's cell under from
 
 
 def pairing_of(stored: str, home: Path) -> Pairing | None:
@@ -32,21 +33,28 @@ def pairing_of(stored: str, home: Path) -> Pairing | None:
     if not (pairings := _pairings_in(home)):
         return None
     written = PureWindowsPath(stored)
-    parts = folded_parts(stored)
-    without_ending = (*parts[:-1], folded(written.stem))
-    for own, end in [(parts, len(parts)), *((without_ending, end) for end in range(len(parts), 0, -1))]:
-        for start in range(end):
-            pairing = pairings.get(own[start:end])
-            if pairing and (file := existing_spelling(pairing.file.joinpath(*written.parts[end:]))):
-                return pairing._replace(file=file)
+    for parts, rest in _runs_of(written):
+        pairing = pairings.get(parts)
+        if pairing and (file := existing_spelling(pairing.file.joinpath(*rest))):
+            return pairing._replace(file=file)
     return None
 
 
 def unused_rows(stored: Iterable[str], home: Path) -> list[str]:
     """Name the rows of the table in a folder that fit none of these stored paths."""
-    used = {pairing.row for path in set(stored) if path and (pairing := pairing_of(path, home))}
-    rows = _pairings_in(home).items()
-    return [f"{pairing.row}: {'/'.join(parts)}" for parts, pairing in rows if pairing.row not in used]
+    if not (pairings := _pairings_in(home)):
+        return []
+    fitting = {parts for path in set(stored) if path for parts, _ in _runs_of(PureWindowsPath(path))}
+    return [f"{one.row}: {one.stored}" for parts, one in pairings.items() if parts not in fitting]
+
+
+def _runs_of(path: PureWindowsPath) -> Iterator[tuple[Parts, Parts]]:
+    """Each run of a path's parts that a row may state, and the parts after it; the best comes first."""
+    parts = folded_parts(str(path))
+    without_ending = (*parts[:-1], folded(path.stem))
+    for own, end in [(parts, len(parts)), *((without_ending, end) for end in range(len(parts), 0, -1))]:
+        for start in range(end):
+            yield own[start:end], path.parts[end:]
 
 
 def _pairings_in(home: Path) -> dict[Parts, Pairing]:
@@ -75,7 +83,7 @@ def _read(table: Path, *_version: int) -> dict[Parts, Pairing]:
         stored = row.text(stored_column)
         if not (stored and row.text(place_column)):
             raise row.mistake("expected a path of the labels under from, and its place here under to")
-        pairing = Pairing(_place(row, place_column, table.parent), f"{table}, line {row.line}")
+        pairing = Pairing(_place(row, place_column, table.parent), f"{table}, line {row.line}", stored)
         if pairings.setdefault(folded_parts(stored), pairing).file != pairing.file:
             raise row.mistake(f"gives a second place for {stored}; keep one of them")
     return pairings
