@@ -67,7 +67,7 @@ class Environment:
         return Path(sysconfig.get_path("purelib", "venv", {"base": self.prefix}))
 
     @property
-    def workplace(self) -> Path:
+    def work_folder(self) -> Path:
         return self.folder / "work"
 
     @property
@@ -86,17 +86,17 @@ class Environment:
             "RETRACKER_CACHE": str(self.folder / "cache"),
         }
 
-    def run(self, *command: str | Path) -> None:
+    def run(self, *command: str | Path, timeout_s: float | None = TIMEOUT_S) -> None:
         """Run a command to its end. Raises Failure, with all that it has printed."""
         try:
             subprocess.run(
                 list(map(str, command)),
-                cwd=self.workplace,
+                cwd=self.work_folder,
                 env=self.variables(),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                timeout=TIMEOUT_S,
+                timeout=timeout_s,
                 check=True,
             )
         except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
@@ -110,7 +110,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # a time limit, too, removes the environment
     with nullcontext(args.keep) if args.keep else TemporaryDirectory(prefix="retracker-wheel-") as folder:
         environment = Environment(Path(folder).resolve())
-        environment.workplace.mkdir(parents=True)
+        environment.work_folder.mkdir(parents=True)
         if not passes("installation", partial(install, environment, args)):
             return 1
         outcomes = [passes(name, step) for name, step in steps(environment).items()]
@@ -160,7 +160,7 @@ def install(environment: Environment, args: argparse.Namespace) -> None:
 
     pip = (sys.executable, "-m", "pip", "--python", environment.prefix / "bin/python")
     options = ("--no-compile", f"--constraint={constraints_file}", f"--only-binary={','.join(names)}")
-    environment.run(*pip, "install", *options, f"{wheel}[{EXTRA}]")
+    environment.run(*pip, "install", *options, f"{wheel}[{EXTRA}]", timeout_s=None)  # it may fetch gigabytes
     record_deprecations(environment)
 
     places = [str(environment.site_packages), str(environment.folder / "torch")]
@@ -171,7 +171,7 @@ def install(environment: Environment, args: argparse.Namespace) -> None:
 
 
 def build_wheel(environment: Environment, *, isolated: bool) -> Path:
-    """Build with the newest setuptools if ``isolated``, and else with the installed one."""
+    """Build with the newest setuptools if ``isolated``, and otherwise with the installed one."""
     # From a copy: setuptools leaves a build folder behind, and its stale files end in the next wheel.
     source = environment.folder / "source"
     source.mkdir()
@@ -275,14 +275,14 @@ def first_example(page: str) -> str:
 
 def ask_app(environment: Environment, command: Sequence[str]) -> None:
     """Start the app on a folder with one video, ask it what a browser asks first, and end it."""
-    videos = environment.workplace / command[-1]
+    videos = environment.work_folder / command[-1]
     videos.mkdir()
     shutil.copy(environment.site_packages / "retracker/sample.mp4", videos)
     output = environment.folder / "app.txt"
     with output.open("w") as file:
         app = subprocess.Popen(
             [*command, "--port=0", "--no-browser"],
-            cwd=environment.workplace,
+            cwd=environment.work_folder,
             env=environment.variables(),
             stdout=file,
             stderr=subprocess.STDOUT,

@@ -32,7 +32,7 @@ def call_another_library():
 def environment(tmp_path: Path) -> Environment:
     """One without any package."""
     environment = Environment(tmp_path)
-    environment.workplace.mkdir()
+    environment.work_folder.mkdir()
     venv.create(environment.prefix, symlinks=True)
     return environment
 
