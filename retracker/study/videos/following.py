@@ -103,27 +103,39 @@ def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> list
         return [f"could not rename the results in {out} after their videos ({_cause_of(error)})"]
 
 
-def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> list[str]:
-    """A result whose name another one gets waits under a third, as two may exchange theirs."""
+def _step_aside(out: Path, names: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+    """A result whose name another one gets waits under a third, as two may exchange theirs.
+
+    Returns the present name of each result, and the cause of each failure, both by the former names.
+    """
     wanted = {folded(new) for name, new in names.items() if new != name}
-    present = {name: name for name in videos}
-    causes = {}  # of the failures, by the results' former names
-    for name in [name for name in videos if folded(name) in wanted]:
+    present = {name: name for name in names}
+    causes = {}
+    for name in names:
+        if folded(name) not in wanted:
+            continue
         try:
             _rename(out, name, name + WAITING)
             present[name] = name + WAITING
         except OSError as error:
             causes[name] = _cause_of(error)
+    return present, causes
 
+
+def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> list[str]:
+    """Give the results their new names, and return remarks on that."""
+    present, causes = _step_aside(out, names)
     occupied = set(map(folded, present.values()))
     changes, kept = [], []
-    for name in [name for name in videos if name not in causes]:
+    for name, video in videos.items():
+        if name in causes:
+            continue
         new_name = names[name]
         if new_name != name and folded(new_name) in occupied:
             causes[name] = f"{new_name}_tracks is in the way"
             continue
         try:
-            earlier = _rename(out, present[name], new_name, videos[name])
+            earlier = _rename(out, present[name], new_name, video)
         except OSError as error:
             causes[name] = _cause_of(error)
             continue
