@@ -106,14 +106,15 @@ detector:
   columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn]
   rows:
     - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 3.1]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 92.9, 1.4, 0.1, 5.9]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 92.6, 1.7, 0.0, 4.2]
     - ["horses' legs, on three other horses", 12, 85.5, 2.5, 0.4, 6.7]
     - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.3, 1.1, 3.9]
     - ["two mice, in the next 400 frames", 10, 77.0, 11.4, 5.5, 6.4]
     - ["a mouse seen from all sides, in 99 stills of another recording", 18, 75.5, 3.3, 0.0, 4.2]
-    - ["a tongue in ultrasound, in 100 other stills", 20, 76.4, 3.6, 1.1, 4.1]
-    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 4.4, 0.0, 5.9]
-    - [mean, "", 86.5, 3.6, 1.0, 5.0]
+    - ["a tongue in ultrasound, in 100 other stills", 20, 76.0, 3.2, 0.7, 3.5]
+    - ["a head-fixed mouse with a joystick, in 25 other stills", 15, 85.7, 3.1, 0.0, 4.3]
+    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 3.3, 0.0, 4.7]
+    - [mean, "", 86.4, 3.4, 0.9, 4.6]
 
 detector_speed:
   method: >-

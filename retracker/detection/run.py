@@ -124,7 +124,7 @@ class Run:
         stored = json.loads((self.folder / REPORT).read_text(encoding="utf-8")) if held_out else {}
         if "zoom" in stored:
             self.reduce_crop(stored.pop("zoom"))
-        elif self.may_zoom:  # a precise net gains nothing by its usual place or the postures, and errs more
+        elif self.may_zoom:  # most precise nets err more with the usual place and the postures
             self.body = replace(self.body, place=None)
         detector = self.trained(self.examples, [], cfg.total_steps)
         return replace(detector, report=Report(**stored) if stored else None)

@@ -178,9 +178,9 @@ def test_a_hand_and_a_lever_are_found_wherever_the_camera_is(file, shift):
 def learn_imprecisely(file):
     """Learns the lever in a large crop, and reports an error of many cells."""
 
-    def learn(fewest_found=0, **options):
+    def learn(fewest_found=0, error_px=50.0, **options):
         with (
-            mock.patch.object(Report, "usual_px", 50.0),
+            mock.patch.object(Report, "usual_px", error_px),
             mock.patch.object(run, "FEWEST_FOUND", fewest_found),
         ):
             return retracker.learn(
@@ -205,9 +205,14 @@ def test_an_imprecise_net_gets_the_usual_place_and_the_postures(restarted):
     assert restarted.detector.body.place is not None and restarted.detector.postures is not None
 
 
-def test_a_precise_net_gets_neither(file):
-    detector = retracker.read_detector(file)
+def test_a_precise_net_gets_neither(learn_imprecisely):
+    detector = learn_imprecisely(error_px=1.0)
     assert (detector.body.place, detector.postures) == (None, None)
+
+
+def test_landmarks_keep_their_usual_place_without_the_test(file):
+    overrides = [*QUICK, "total_steps=2", "landmarks=[knob_near,knob_far]"]
+    assert retracker.learn(file.parent, overrides=overrides).landmarks.body.place is not None
 
 
 def test_a_net_that_was_not_tested_gets_neither(file):
