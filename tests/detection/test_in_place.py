@@ -210,11 +210,6 @@ def test_a_precise_net_gets_neither(learn_imprecisely):
     assert (detector.body.place, detector.postures) == (None, None)
 
 
-def test_landmarks_keep_their_usual_place_without_the_test(file):
-    overrides = [*QUICK, "total_steps=2", "landmarks=[knob_near,knob_far]"]
-    assert retracker.learn(file.parent, overrides=overrides).landmarks.body.place is not None
-
-
 def test_a_net_that_was_not_tested_gets_neither(file):
     detector = retracker.learn(file.parent, overrides=[*QUICK, "total_steps=2", "data.held_out=0"])
     assert (detector.body.place, detector.postures) == (None, None)

@@ -502,6 +502,12 @@ def test_landmarks_are_learnt_into_the_same_file_and_result(model, frames, tmp_p
     assert shares == sorted(shares) and shares[-1] == 1
 
 
+def test_a_landmark_has_its_usual_place_however_precise_its_net_is(frames):
+    labels = labels_in(frames, PARTS)
+    labels += [one._replace(part="lever", individual="single", x=9.0, y=9.0) for one in labels[::8]]
+    assert retracker.learn(labels, overrides=BARELY).landmarks.body.place == pytest.approx(9 + 9j)
+
+
 def test_a_landmark_among_the_parts_keeps_its_column_in_the_file_and_the_result(
     model, detector, frames, tmp_path
 ):
