@@ -10,9 +10,9 @@ badja:
   machine: one core of an AMD EPYC
   columns: [tracker, "delta_seg: % near the joint", "delta_3px: % within 3 pixels"]
   rows:
-    - ["`tiny`", 59.7, 19.3]
-    - ["`dino`", 63.3, 20.8]
-    - ["`small`", 64.7, 21.1]
+    - ["`tiny`", 60.1, 19.2]
+    - ["`dino`", 63.4, 20.8]
+    - ["`small`", 64.2, 21.2]
     - [Lucas-Kanade, 42.4, 7.2]
     - ["CoTracker (2023), on the original data", 64.6, 17.6]
 
@@ -23,9 +23,9 @@ davis:
   machine: x86 CPU
   columns: [tracker, AJ on the other 20, AJ on the ten, delta_avg on the ten, OA on the ten]
   rows:
-    - ["`tiny`", 68.2, 72.7, 83.1, 90.1]
+    - ["`tiny`", 68.2, 72.6, 83.0, 90.2]
     - ["`dino`", 70.0, 74.3, 83.6, 92.5]
-    - ["`small`", 69.4, 73.3, 83.2, 92.7]
+    - ["`small`", 69.4, 73.3, 83.2, 92.4]
     - [Lucas-Kanade, "", 57.6, 70.0, 76.9]
 
 models:
@@ -46,11 +46,11 @@ eight:
   machine: x86 CPU
   columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`small`", "`tiny`, a keyframe every 50 frames"]
   rows:
-    - [animals, 35 / 24, 84.7 / 3.6, 87.6 / 2.2, 74.4 / 9.7, 99.5 / 0.3]
-    - [look-alikes, 48 / 29, 84.0 / 8.0, 86.5 / 10.4, 78.6 / 18.3, 96.8 / 0.8]
-    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 59.4 / 4.9, 79.2 / 5.9]
-    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.2, 0.0]
-    - [corrections needed per 100 positions, 5.8, 1.5, 1.4, 1.9, ""]
+    - [animals, 35 / 24, 86.7 / 2.1, 87.6 / 2.2, 74.4 / 9.7, 99.5 / 0.2]
+    - [look-alikes, 48 / 29, 83.6 / 9.2, 87.5 / 9.0, 78.6 / 18.3, 96.8 / 0.8]
+    - [small and fast, 3 / 75, 59.6 / 4.9, 57.7 / 6.9, 59.4 / 4.9, 81.7 / 3.5]
+    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.3, 0.0]
+    - [corrections needed per 100 positions, 5.8, 1.4, 1.6, 1.9, ""]
 
 further:
   method: >-
@@ -60,13 +60,13 @@ further:
   columns: [right / wrong, videos, "`tiny`", "`dino`", Lucas-Kanade]
   rows:
     - [animals, 2, 78.5 / 0.0, 98.0 / 0.0, 42.4 / 8.7]
-    - [limbs, 4, 31.6 / 12.8, 40.1 / 14.8, 22.1 / 50.0]
-    - [long videos, 1, 59.6 / 14.5, 53.7 / 20.7, 17.6 / 52.5]
-    - [look-alikes, 2, 71.2 / 17.9, 77.3 / 13.4, 42.7 / 17.3]
+    - [limbs, 4, 31.4 / 12.8, 40.5 / 14.4, 22.1 / 50.0]
+    - [long videos, 1, 60.1 / 14.7, 53.8 / 20.9, 17.6 / 52.5]
+    - [look-alikes, 2, 71.0 / 17.9, 77.2 / 13.4, 42.7 / 17.3]
     - [small and fast, 2, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
     - [tissue and materials, 1, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
-    - [mean of the videos, 12, 64.2 / 8.9, 71.2 / 8.9, 39.7 / 32.5]
-    - [mean of these kinds, "", 72.2 / 8.0, 77.3 / 8.1, 45.8 / 28.5]
+    - [mean of the videos, 12, 64.1 / 8.9, 71.4 / 8.8, 39.7 / 32.5]
+    - [mean of these kinds, "", 72.2 / 8.0, 77.4 / 8.1, 45.8 / 28.5]
 
 dogman:
   method: >-
