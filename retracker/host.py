@@ -171,7 +171,7 @@ def locked(descriptor: int, *, wait: bool) -> Iterator[None]:
         try:
             _lock(descriptor, wait=wait)
             break
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             if not wait:
                 raise BlockingIOError(errno.EAGAIN, "the file is locked") from None
             time.sleep(LOCK_POLL_S)
@@ -225,7 +225,7 @@ def revision(file: Path) -> dict[str, str | bool | None]:
         command = ["git", "--no-optional-locks", "-C", str(file.parent), *arguments]
         try:  # a slow network drive must not hold up a run
             done = subprocess.run(command, capture_output=True, timeout=10, check=True)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return None
         return done.stdout.decode(errors="replace").strip()
 

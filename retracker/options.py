@@ -127,7 +127,7 @@ def frame_rate(text: str) -> float:
     frames, slash, seconds = text.partition("/")
     try:
         fps = decimal(frames, ROUND_THOUSANDS) / (decimal(seconds, ROUND_THOUSANDS) if slash else 1)
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         fps = 0.0
     if not 0 < fps < inf:
         examples = "such as 240, or 1/30 for a frame every 30 s"

@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from enum import IntEnum
 from operator import length_hint
-from typing import NamedTuple, TextIO, TypeVar
+from typing import NamedTuple, TextIO
 
 from rich.console import Console
 from rich.markup import escape
@@ -22,7 +22,6 @@ LINE_EVERY = 30.0  # s, where there is no terminal for a bar
 WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
 PERCENT = "%"  # the unit of a share, whose total goes without saying
 CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
-Item = TypeVar("Item")
 
 
 class Stage(IntEnum):
@@ -143,7 +142,7 @@ def share_bar(title: str, *, always: bool = False) -> Iterator[Callable[[float],
         yield report
 
 
-def with_progress(
+def with_progress[Item](
     items: Iterable[Item],
     title: str,
     total: int | None = None,

@@ -196,7 +196,7 @@ def set_up_process(cfg: DictConfig) -> None:
         m_trim_threshold, m_mmap_threshold = -1, -3  # malloc.h
         set_option(m_mmap_threshold, 2**30)
         set_option(m_trim_threshold, 2**31 - 1)
-    except (OSError, AttributeError, TypeError):
+    except OSError, AttributeError, TypeError:
         pass  # another C library
 
 

@@ -8,13 +8,12 @@ y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
-from typing import Any, TypeVar
+from typing import Any, Self
 
 import torch
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-S = TypeVar("S", bound="TensorStruct")
 METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
 SURE_PIXELS = 8.0  # in that raster: ``confidence`` is the probability of being closer than this
 
@@ -23,7 +22,7 @@ SURE_PIXELS = 8.0  # in that raster: ``confidence`` is the probability of being 
 class TensorStruct:
     """A frozen record of tensors, and of such records."""
 
-    def map(self: S, fn: Callable[..., Tensor], *others: S) -> S:
+    def map(self, fn: Callable[..., Tensor], *others: Self) -> Self:
         """Apply ``fn`` to every tensor inside, together with its counterparts in ``others``."""
         mapped = {}
         for field in fields(self):
@@ -42,15 +41,15 @@ class TensorStruct:
         TensorStruct.map(self, collect)
         return found
 
-    def to(self: S, device: torch.device | str) -> S:
+    def to(self, device: torch.device | str) -> Self:
         # Only CUDA orders an unfinished copy before all that reads it, and keeps its source alive.
         non_blocking = str(device).startswith("cuda")
         return self.map(lambda x: x.to(device, non_blocking=non_blocking))
 
-    def pin_memory(self: S) -> S:
+    def pin_memory(self) -> Self:
         return self.map(Tensor.pin_memory)
 
-    def detach(self: S) -> S:
+    def detach(self) -> Self:
         return self.map(Tensor.detach)
 
 
@@ -68,7 +67,7 @@ def _map_value(fn: Callable[..., Tensor], value: Any, *counterparts: Any) -> Any
     return value
 
 
-def where(mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
+def where[S: "TensorStruct"](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
     """Choose, point by point, between two records of N points (each tensor starts with ``*B N``)."""
 
     def choose(a: Tensor, b: Tensor) -> Tensor:
@@ -77,7 +76,7 @@ def where(mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
     return yes.map(choose, no)
 
 
-def chunk(struct: S, number: int) -> list[S]:
+def chunk[S: "TensorStruct"](struct: S, number: int) -> list[S]:
     """Cut every tensor along its first axis into ``number`` equal parts: a record of each."""
     parts = [x.chunk(number) for x in struct.tensors()]
 
@@ -88,7 +87,7 @@ def chunk(struct: S, number: int) -> list[S]:
     return [part(index) for index in range(number)]
 
 
-def stack(samples: Sequence[S]) -> S:
+def stack[S: "TensorStruct"](samples: Sequence[S]) -> S:
     """Collate samples of equal shapes: every tensor gains a leading batch axis, every name a tuple."""
 
     def gather(values: list) -> object:
@@ -203,7 +202,7 @@ class MatchLevel(FeatureLevel):
     contexts: tuple[tuple[Tensor, Tensor], ...]  # keys and values, *B h K d, for each block of attention
 
     @property
-    def grid(self) -> "CellGrid":
+    def grid(self) -> CellGrid:
         rows, columns = self.map.shape[-2:]
         return CellGrid(rows=rows, columns=columns, stride=self.stride, offset=self.offset)
 
@@ -252,7 +251,7 @@ class TrackState(TensorStruct):
     velocity: Float[Tensor, "B N 2"]  # px moved in the last frame
     memory: TemporalMemory
 
-    def moved_to(self, xy: Float[Tensor, "B N 2"], which: Bool[Tensor, "B N"]) -> "TrackState":
+    def moved_to(self, xy: Float[Tensor, "B N 2"], which: Bool[Tensor, "B N"]) -> TrackState:
         """The state with some points moved to ``xy`` (px) in the frame that was just tracked."""
         step = torch.where(which[..., None], xy - self.last.xy, 0.0)
         last = replace(self.last, xy=self.last.xy + step)
@@ -268,7 +267,7 @@ class FramePrediction(TensorStruct):
     confidence: Float[Tensor, "B N"]  # P(visible and within 8 px at 256 scale)
     supervised: Bool[Tensor, "B N"]  # born in an earlier frame: the loss counts here
     cells: Float[Tensor, "B N classes"]  # coarse class logits over the grid, row by row, the dustbin last
-    grid: "CellGrid"  # which cells those classes are
+    grid: CellGrid  # which cells those classes are
     coarse: Estimate
     refined: tuple[Estimate, ...]  # one per iteration, coarse level first
     levels: tuple[int, ...]  # the level of each entry of ``refined``

@@ -98,7 +98,7 @@ def read_legs(weights: Path) -> list[dict]:
     try:
         legs = json.loads(record.read_bytes())
         is_intact = sum(leg["steps"] for leg in legs) > 0
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         is_intact = False
     if not is_intact:
         raise ValueError(

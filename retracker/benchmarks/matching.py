@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -109,10 +108,7 @@ def load_image(storage: Storage, path: str) -> UInt8[Tensor, "3 H W"]:
     return as_video([storage.load(path, read_frame)])[0]
 
 
-Pair = TypeVar("Pair", bound=ImagePair)
-
-
-class PairBenchmark(Benchmark[Pair, Matched], ABC):
+class PairBenchmark[Pair: ImagePair](Benchmark[Pair, Matched], ABC):
     """Pairs of images, which matchers see resized."""
 
     kind = "matcher"

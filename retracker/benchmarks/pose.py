@@ -224,7 +224,7 @@ class PoseBenchmark(PairBenchmark[PosedPair], ABC):
             for px in self.rules.thresholds_px
         }
         rotations, translations, inliers = zip(*errors.values(), strict=True)
-        pose_errors = dict(zip(errors, map(max, rotations, translations), strict=True))
+        pose_errors = dict(zip(errors, map(max, rotations, translations, strict=True), strict=True))
         precise = self.distances(item, answer) < self.conditions.epipolar_threshold
         return {
             "pose_error": median(pose_errors.values()),

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from pathlib import Path
-from typing import Any, ClassVar, Generic, Protocol, TypeVar, runtime_checkable
+from typing import Any, ClassVar, Protocol, runtime_checkable
 
 import numpy as np
 import torch
@@ -18,8 +18,6 @@ from retracker.data.storage import Storage
 from retracker.media.sources import FrameSource
 from retracker.types import FrameTracks, TensorStruct, Tracks
 
-Item = TypeVar("Item")
-Answer = TypeVar("Answer")
 Scores = Mapping[str, float]  # by metric; NaN where a metric is undefined
 Tracked = Tracks  # a tracker's answer for one video, T N
 ANSWER = ("tracks", "visible", "confidence")  # the fields of an answer
@@ -128,7 +126,7 @@ class Curve:
     unit: str
 
 
-class Benchmark(ABC, Generic[Item, Answer]):
+class Benchmark[Item, Answer](ABC):
     """The items of one benchmark in a fixed order, and its evaluation protocol.
 
     The constructor lists the items and raises FileNotFoundError or ValueError if the benchmark's files are

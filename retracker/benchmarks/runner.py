@@ -258,7 +258,7 @@ def _read_json(path: Path) -> dict[str, Any] | None:
     """The content of a json file; None if it is missing or damaged."""
     try:
         return json.loads(path.read_text("utf-8"))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
 
 

@@ -45,7 +45,7 @@ def run(args: Namespace) -> int:
         except InterruptedError:
             say("stopped; the same command goes on from here")
             return stop() or STOPPED
-        except (ValueError, OSError):
+        except ValueError, OSError:
             raise
         except MISTAKES as error:  # of Hydra
             raise ValueError(one_line(error)) from None

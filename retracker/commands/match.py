@@ -53,7 +53,7 @@ def run(args: Namespace) -> int:
         return shell.attempt(where, lambda: match(line.paths(), stem))
 
     if lines:
-        num_matched = list(map(match_line, lines, stems(lines, args.out))).count(0)
+        num_matched = list(map(match_line, lines, stems(lines, args.out), strict=True)).count(0)
         say(f"{num_matched} of {len(lines)} pairs matched")
         return MISTAKE if num_matched < len(lines) else 0
     if args.stitch is None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import copy
 from functools import cache, lru_cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import nn
@@ -107,8 +107,6 @@ FEW_POINTS = 104  # one group, which a thread tracks while another encodes the n
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
 KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
 LARGE_LAYER = 500_000  # weights of a linear layer: a vision transformer has such
-Group = TypeVar("Group")
-Result = TypeVar("Result")
 
 
 def can_accelerate(net: ReTracker) -> bool:
@@ -193,7 +191,9 @@ def tracking_kernels() -> AbstractContextManager:
     return using(_tracker_kernels())
 
 
-def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence[Group]) -> list[Result]:
+def map_groups[Group, Result](
+    net: ReTracker, work: Callable[[Group], Result], groups: Sequence[Group]
+) -> list[Result]:
     """Work on groups of points in ``inference``; side by side if accelerated, as kernels use one thread."""
 
     def run(group: Group) -> Result:

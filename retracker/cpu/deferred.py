@@ -5,7 +5,7 @@ use fills the tensor first, so that edited code sees the same numbers as in trai
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Self
 
 import numpy as np
 import torch
@@ -15,7 +15,6 @@ from torch.utils._pytree import tree_map_only
 from retracker.cpu.jit import Array
 from retracker.cpu.maps import map_of
 
-Deferred = TypeVar("Deferred", bound="DeferredMap")
 METADATA = {getattr(Tensor, name).__get__ for name in ("shape", "ndim", "dtype", "device")}
 # Conversions that change nothing, with these options.
 NO_CHANGE = {Tensor.float: {}, Tensor.contiguous: {"memory_format": torch.channels_last}}
@@ -29,7 +28,7 @@ class DeferredMap(Tensor):
     filled: bool
 
     @classmethod
-    def of_shape(cls: type[Deferred], height: int, width: int, channels: int, **recipe: Any) -> Deferred:
+    def of_shape(cls, height: int, width: int, channels: int, **recipe: Any) -> Self:
         """An unfilled map with the attributes of its ``recipe``."""
         cells = np.empty((height, width, channels), np.float32)
         ordinary = map_of(cells)

@@ -66,7 +66,7 @@ def is_as_tested(operator: Callable) -> bool:
     """Whether an operator is still the one that its kernel was written for."""
     try:
         return fingerprint(operator) == TESTED.get(operator.__name__)
-    except (OSError, SyntaxError):  # it has no source file: it was typed in, or has been replaced by hand
+    except OSError, SyntaxError:  # it has no source file: it was typed in, or has been replaced by hand
         return False
 
 

@@ -152,11 +152,11 @@ class ConvLayers:
         return maps.map_of(image)
 
     @cached_property
-    def steps(self) -> list["Convolution"]:
+    def steps(self) -> list[Convolution]:
         return [convolution_of(*layers) for layers in self.fused]
 
 
-def convolution_of(conv: Any, *following: Any) -> "Convolution":
+def convolution_of(conv: Any, *following: Any) -> Convolution:
     """A convolution that is fused with the batch norm and the ReLU among the ``following`` layers."""
     weight, bias = conv.weight, conv.bias
     norms: list[Any] = [layer for layer in following if type(layer) is nn.BatchNorm2d]
@@ -184,7 +184,7 @@ class GruCell:
         return torch.from_numpy(_gru_gates(of_input(array(x)), of_hidden(hidden), hidden))
 
     @cached_property
-    def products(self) -> tuple["Linear", "Linear"]:
+    def products(self) -> tuple[Linear, Linear]:
         layer = self.layer
         of_input = Linear(array(layer.weight_ih).T, array(layer.bias_ih))
         of_hidden = Linear(array(layer.weight_hh).T, array(layer.bias_hh))

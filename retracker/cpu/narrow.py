@@ -13,7 +13,7 @@ from retracker.cpu.layers import bias_of, leaves
 from retracker.cpu.simd import BLOCK, LANES, add_multiples, at_least, block_of, for_each_row, load, store
 
 
-def narrow_layers(module: nn.Module) -> "NarrowLayers | None":
+def narrow_layers(module: nn.Module) -> NarrowLayers | None:
     """Convolutions to at most ``LANES`` channels that keep the image's size, with a ReLU between each two.
 
     A last ReLU may follow.

@@ -63,7 +63,7 @@ def instruction(result: Any, *kinds: Any) -> Callable[[Callable], Any]:
         def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
             convert = partial(_convert, context, builder)
             values = cgutils.unpack_tuple(builder, arguments[0])
-            emitted = emit(builder, *map(convert, values, signature.args[0], kinds))
+            emitted = emit(builder, *map(convert, values, signature.args[0], kinds, strict=True))
             return context.get_dummy_value() if result is types.void else emitted
 
         return intrinsic(lambda _, *given: (result(types.StarArgTuple.from_types(given)), generate))
@@ -184,7 +184,9 @@ def _define(operation: Callable, name: str) -> None:
     """An operator between vectors, or a vector and a number. A product and a sum may be fused."""
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        operands = map(partial(_convert, context, builder), arguments, signature.args, (FLOATS, FLOATS))
+        operands = map(
+            partial(_convert, context, builder), arguments, signature.args, (FLOATS, FLOATS), strict=True
+        )
         return getattr(builder, name)(*operands, flags=["contract"])
 
     type_callable(operation)(lambda _: lambda a, b: FLOATS if FLOATS in (a, b) else None)
@@ -234,7 +236,9 @@ def add_multiples(builder: Any, block: Any, lanes: Any, array: Any, starts: Any,
 
 def _map_rows(builder: Any, add: Callable, block: Any, array: Any, starts: Any) -> Any:
     addresses = (builder.gep(array, [start]) for start in cgutils.unpack_tuple(builder, starts))
-    return cgutils.pack_array(builder, list(map(add, cgutils.unpack_tuple(builder, block), addresses)))
+    return cgutils.pack_array(
+        builder, list(map(add, cgutils.unpack_tuple(builder, block), addresses, strict=True))
+    )
 
 
 # Products of 16-bit integers: x86 processors compute twice as many at once as of floats.

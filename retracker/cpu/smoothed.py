@@ -15,7 +15,7 @@ from retracker.cpu.simd import LANES
 from retracker.models.backbones.cnn import Smoothing
 
 
-def deferred_smoothing(module: nn.Module) -> "DeferredSmoothing | None":
+def deferred_smoothing(module: nn.Module) -> DeferredSmoothing | None:
     """A ``Smoothing`` whose channels fill a vector."""
     return DeferredSmoothing(module) if type(module) is Smoothing and module.out_channels >= LANES else None
 
@@ -49,7 +49,7 @@ class SmoothedMap(DeferredMap):
     is_known: Array  # of each tile
 
     @classmethod
-    def of(cls, image: Array, convolution: Convolution, min_norm: float | None) -> "SmoothedMap":
+    def of(cls, image: Array, convolution: Convolution, min_norm: float | None) -> SmoothedMap:
         height, width, _ = image.shape
         return cls.of_shape(
             *image.shape,

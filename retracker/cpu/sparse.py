@@ -25,7 +25,7 @@ FIRST = (3, LANES, (SIDE, SIDE), (2, 2), (PADDING, PADDING))
 Known = tuple[Array, Array]
 
 
-def sparse_layers(module: nn.Module) -> "SparseLayers | None":
+def sparse_layers(module: nn.Module) -> SparseLayers | None:
     """Two convolutions around a ReLU, if they have the shapes of this kernel."""
     layers = leaves(module)
     if len(layers) != 3 or type(layers[1]) is not nn.ReLU or not all(map(is_plain_convolution, layers[::2])):
@@ -58,7 +58,7 @@ class SparseLayers:
         image = ScaledImage.of_shape(*images.cells.shape, pixels=images.pixels, scaling=images.scaling)
         return self.deferred(image, None)
 
-    def deferred(self, image: ScaledImage, min_norm: float | None) -> "SparseMap":
+    def deferred(self, image: ScaledImage, min_norm: float | None) -> SparseMap:
         height, width, _ = image.cells.shape
         size = height // 2, width // 2
         known = np.empty((*size, self.channels), np.float32), np.zeros(size, np.bool_)

@@ -5,7 +5,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
 from threading import Barrier, Thread, local
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import torch
@@ -13,7 +13,6 @@ import torch
 from retracker.host import num_granted_cores
 
 SMALLEST_PART = 15_000_000  # products that are worth waking a thread for
-Result = TypeVar("Result")
 # ``divided`` says whether it has only a share of torch's threads; ``helpers`` are a pool and its size.
 _this_thread = local()
 
@@ -33,7 +32,7 @@ def spare_threads() -> int:
 
 
 @contextmanager
-def meanwhile(work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[[], Result]]:
+def meanwhile[Result](work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[[], Result]]:
     """Yields what returns the result of ``work``, which runs beside the block if a thread can be spared."""
     if not in_thread or spare_threads() == 1:
         yield work
@@ -57,7 +56,7 @@ def threads_for_kernels() -> Iterator[None]:
             del _this_thread.helpers
 
 
-def in_parts(work: Callable[[slice], Result], count: int, products: int) -> list[Result]:
+def in_parts[Result](work: Callable[[slice], Result], count: int, products: int) -> list[Result]:
     """Work on ``count`` things, which takes so many ``products``.
 
     Within ``threads_for_kernels``, work that is worth it is done in equal parts, side by side.

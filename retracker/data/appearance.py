@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from math import inf
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -17,7 +16,6 @@ from retracker.media.image import as_video
 from retracker.types import VideoSample
 
 Frame = UInt8[np.ndarray, "H W 3"]  # RGB
-Number = TypeVar("Number", int, float)
 GREY = np.array([0.299, 0.587, 0.114])  # luma of R, G, B (ITU-R BT.601)
 # RGB -> luma and two axes of colour (NTSC's YIQ), in whose plane a rotation is a change of hue.
 YIQ = np.array([GREY, [0.5959, -0.2746, -0.3213], [0.2115, -0.5227, 0.3112]])
@@ -180,7 +178,7 @@ def gamma_table(gamma: float) -> UInt8[np.ndarray, "256"]:
     return np.rint(255 * np.linspace(0, 1, 256) ** gamma).astype(np.uint8)
 
 
-def checked_range(
+def checked_range[Number: (int, float)](
     name: str, limits: Sequence[Number], least: float | int, most: float | int = inf
 ) -> tuple[Number, Number]:
     """Validate a (lowest, highest) pair."""

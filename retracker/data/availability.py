@@ -28,7 +28,7 @@ def idle_samplers(cfg: DictConfig) -> list[str]:
     """Those of data.window and data.pairing for which no dataset of a training has recordings or pairs."""
     try:
         classes = [get_object(source._target_) for source in cfg.data.train.values()]
-    except (AttributeError, ImportError):  # building the data names that mistake
+    except AttributeError, ImportError:  # building the data names that mistake
         return []
     if not all(isinstance(each, type) for each in classes):  # a function may return any kind
         return []

@@ -11,11 +11,9 @@ import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from retracker import host
-
-T = TypeVar("T")
 
 LOW_WATER = 0.9  # share of the limit that an eviction leaves, so that the next one is not due at once
 SUFFIX = re.compile(r"\.[a-zA-Z0-9]{1,8}$")  # kept from the key: decoders choose by it
@@ -41,7 +39,7 @@ class DiskCache:
         self.making = self.folder / "making"
         self.swept = self.warned = False
 
-    def get(self, key: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
+    def get[T](self, key: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
         """``load`` the entry of ``key``, which ``make`` writes to the path it is given if there is none.
 
         A file that exceeds the limit or the free disk space is made and loaded but not kept. An entry that
@@ -73,7 +71,7 @@ class DiskCache:
     def _shard(self, name: str) -> Path:
         return self.folder / name[:3]  # 4096 shards: 250 names each for a million entries
 
-    def _load(self, name: str, load: Callable[[Path], T]) -> T:
+    def _load[T](self, name: str, load: Callable[[Path], T]) -> T:
         """Load a complete entry. Raises FileNotFoundError if there is none."""
         for found in os.listdir(self._shard(name)):
             entry = self._shard(name) / found
@@ -83,7 +81,7 @@ class DiskCache:
                 return load(entry)
         raise FileNotFoundError(self._shard(name) / name)
 
-    def _make(self, name: str, suffix: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
+    def _make[T](self, name: str, suffix: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
         self.making.mkdir(parents=True, exist_ok=True)
         if not self.swept:
             self.swept = True

@@ -31,7 +31,7 @@ from retracker.types import FeaturePair, LocalFeatures, PairSample, Queries, Vid
 PointWarp = Callable[[Float[Tensor, "N 2"]], tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]]
 Extractor = Callable[[UInt8[Tensor, "3 H W"]], LocalFeatures]
 # Returns the keypoints of a view, the strongest first. Raises CorruptSample for a damaged file.
-KeypointSource = Callable[["PairImage"], LocalFeatures]
+type KeypointSource = Callable[[PairImage], LocalFeatures]
 
 CANDIDATES = 64  # points that are tried to find a centre for the crops that is visible in both views
 

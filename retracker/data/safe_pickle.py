@@ -142,7 +142,7 @@ class _Unpickler(pickle.Unpickler):
         super().__init__(file, encoding="ascii", errors="surrogateescape")
         self.where = where
 
-    def find_class(self, module: str, name: str) -> "_Callable":
+    def find_class(self, module: str, name: str) -> _Callable:
         if (module, name) not in NAMES:
             raise UnsafePickleError(f"{self.where}: asks for {module}.{name}, which is not data")
         return NAMES[module, name]

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path, PurePosixPath
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -30,7 +29,6 @@ from retracker.host import Outage
 from retracker.media.files import archive_read, existing_file
 from retracker.media.image import read_frame
 
-T = TypeVar("T")
 CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches outlive releases
 PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s between retries: 5 minutes in all
 INITIAL_RETRIES = 2  # if the storage has never answered: the address may be wrong
@@ -88,7 +86,7 @@ class Storage:
                 return tuple(sorted(os.listdir(self.local / folder)))
             root = self._open(folder)[1]
             found = self._retry(folder, lambda files, place: files.ls(place, detail=False))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return ()
         # Some file systems list a file, or a folder itself among what is in it.
         below = {PurePosixPath(path).name for path in found if path.strip("/") != root.strip("/")}
@@ -100,7 +98,7 @@ class Storage:
             return (self.local / path).exists()
         try:
             self._retry(path, lambda files, place: files.info(place))  # exists() says no in an outage, too
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         return True
 
@@ -111,7 +109,7 @@ class Storage:
         file = existing_file(self.local / path)
         return f"{file.absolute()} {file.stat().st_size} {file.stat().st_mtime_ns}"
 
-    def load(self, path: str, decode: Callable[[Path], T]) -> T:
+    def load[T](self, path: str, decode: Callable[[Path], T]) -> T:
         """Call ``decode`` on a local copy of the file. Raises FileNotFoundError or ValueError, naming it."""
 
         def decoded(local: Path) -> T:
@@ -189,7 +187,7 @@ class Storage:
         if not local.exists():  # as some file systems answer for a folder
             raise FileNotFoundError(f"{where}: is a folder, expected a file")
 
-    def _retry(self, path: str, request: Callable[[AbstractFileSystem, str], T]) -> T:
+    def _retry[T](self, path: str, request: Callable[[AbstractFileSystem, str], T]) -> T:
         """Run a request for a path, retrying with backoff during an outage."""
         attempt = 0
         while True:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 from statistics import median_high
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import torch
@@ -22,7 +22,6 @@ from retracker.data.supervision import negative_clip, query_points, supervised_c
 from retracker.host import DataFault
 from retracker.types import Noise, TensorStruct, VideoSample
 
-S = TypeVar("S", bound=TensorStruct)
 NOISE, LENGTHS = 1, 3  # seeds of random streams independent of augmentation; WarpedImages has 2
 MAX_DRAWS = 100  # of one source in a row without usable points
 TOLERATED_SHARE = 0.01  # of corrupt samples
@@ -151,7 +150,9 @@ class TrainingStream(Dataset[Any]):
         return replace(sample, noise=noise)
 
 
-def draw_usable(name: str, draw: Callable[[np.random.Generator], S], rng: np.random.Generator) -> S:
+def draw_usable[S: TensorStruct](
+    name: str, draw: Callable[[np.random.Generator], S], rng: np.random.Generator
+) -> S:
     """Draw until a sample has usable points. Raises DataFault after MAX_DRAWS."""
     for _ in range(MAX_DRAWS):
         try:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from math import prod, sqrt
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Complex, Float
@@ -16,7 +16,6 @@ from scipy.optimize import linear_sum_assignment
 from retracker.detection.settings import CropSettings
 
 Points = Complex[np.ndarray, "*B P"]
-Position = TypeVar("Position", complex, np.ndarray)
 Size = tuple[int, int]  # height and width
 
 ALIGNMENTS = 4  # rounds of Procrustes analysis
@@ -39,10 +38,10 @@ class Pose(NamedTuple):
     centre: complex
     turn: complex  # its modulus: pixels of the frame for one of the crop
 
-    def to_frame(self, points: Position) -> Position:
+    def to_frame[Position: (complex, np.ndarray)](self, points: Position) -> Position:
         return self.centre + self.turn * points
 
-    def to_crop(self, points: Position) -> Position:
+    def to_crop[Position: (complex, np.ndarray)](self, points: Position) -> Position:
         return (points - self.centre) / self.turn
 
 

@@ -29,7 +29,7 @@ class Candidates:
     axis: Complex[np.ndarray, "T A"]  # the crop's x axis, as long as the body
     looked: Bool[np.ndarray, "T A"]  # else the flow has carried the animal, or the search for it has paused
 
-    def __getitem__(self, index: slice | tuple) -> "Candidates":
+    def __getitem__(self, index: slice | tuple) -> Candidates:
         return Candidates(**{field.name: getattr(self, field.name)[index] for field in fields(self)})
 
     @property

@@ -88,7 +88,7 @@ class Detector(Finder):
     learnt_frames: tuple[str, ...]  # their names, with those of the detectors that it went on from
     settings: DetectorSettings = field(default_factory=DetectorSettings)
     edges: Edges = ()
-    landmarks: "Detector | None" = None
+    landmarks: Detector | None = None
     landmark_columns: tuple[int, ...] = ()  # their places among the names; empty: the last ones
     conditions: Conditions | None = None  # of the labelled frames; version 1 has none
     keyframes: Tensor = field(default_factory=lambda: torch.zeros(0, 4))  # rows (point, t, x, y)
@@ -139,7 +139,7 @@ class Detector(Finder):
         """Write it to one .safetensors file, which ``read_detector`` and ``--queries`` take."""
         write_fields(Path(path), [vars(one) for one in self._by_body()], self.landmark_columns)
 
-    def with_animals(self, count: int) -> "Detector":
+    def with_animals(self, count: int) -> Detector:
         """Return a copy for up to so many animals at once. Further ones are animal3, animal4 and so on.
 
         Raises ValueError if the number is out of range, or if keyframes were given before.
@@ -160,18 +160,18 @@ class Detector(Finder):
             names = kept + tuple(starmap(point_name, product(individuals, self.parts)))[len(kept) :]
         return replace(animals, individuals=individuals, names=names).with_landmarks(self.landmarks)
 
-    def with_every_frame(self) -> "Detector":
+    def with_every_frame(self) -> Detector:
         """Return a slower copy whose network looks at every frame. Its file does not store this."""
         return replace(self, schedule=EVERY_FRAME)
 
-    def with_landmarks(self, landmarks: "Detector | None") -> "Detector":
+    def with_landmarks(self, landmarks: Detector | None) -> Detector:
         """Return a copy with the points of another detector as its landmarks, or without any."""
         columns = self._columns[: self.num_animals * len(self.parts)]
         names = tuple(self.names[n] for n in columns) + (() if landmarks is None else landmarks.names)
         keyframes = self._keyframes_in(columns)
         return replace(self, landmarks=landmarks, landmark_columns=(), names=names, keyframes=keyframes)
 
-    def with_order(self, parts: Sequence[str]) -> "Detector":
+    def with_order(self, parts: Sequence[str]) -> Detector:
         """Return a copy whose landmarks stand among the parts of its one animal as in this list.
 
         It has no keyframes. With several animals, or if the list lacks a part, the landmarks stay last.
@@ -188,7 +188,7 @@ class Detector(Finder):
         queries: Tensor | np.ndarray | Sequence,
         names: Sequence[str],
         individuals: Sequence[str] | None = None,
-    ) -> "Detector":
+    ) -> Detector:
         """Return a copy for one video with some known positions: rows (t, x, y), and a name for each.
 
         Tracks pass through these keyframes, the frames near them follow, and they say which animal is which.
@@ -286,7 +286,7 @@ class Detector(Finder):
         observer = Observer(self.net, self.body, self.settings.following, device)
         return Search(observer, self.num_animals, journal, name, schedule)
 
-    def _by_body(self) -> list["Detector"]:
+    def _by_body(self) -> list[Detector]:
         """A detector of the animals, and one of the landmarks if there are any, each with its keyframes."""
         animals = self.with_landmarks(None)
         if self.landmarks is None:
@@ -302,7 +302,7 @@ class Detector(Finder):
         keyframes[:, 0] = places[self.keyframes[:, 0].long()]
         return keyframes[keyframes[:, 0] >= 0]
 
-    def _with_landmarks_at(self, columns: tuple[int, ...]) -> "Detector":
+    def _with_landmarks_at(self, columns: tuple[int, ...]) -> Detector:
         """Move the landmarks from the end to these places among the names."""
         moved = replace(self, landmark_columns=columns)
         return replace(moved, names=tuple(self.names[n] for n in np.argsort(moved._columns)))

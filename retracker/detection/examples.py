@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from math import hypot
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 from jaxtyping import Complex
@@ -22,8 +21,6 @@ from retracker.tracking.reading import Excerpt
 
 ROOM = 1.4  # of what is kept around an animal, relative to its crop
 WHOLE_BYTES = 2**29  # of the frames that are kept whole, for wide and for empty views
-
-Item = TypeVar("Item")
 
 
 def example_of(frame: LabelledFrame) -> Example:
@@ -162,6 +159,6 @@ def whole_videos(frames: Sequence[LabelledFrame], labels: LabelledFrames) -> lis
     return list(dict.fromkeys(frame.recording for frame in frames if frame.recording not in others))
 
 
-def evenly_spaced(items: Sequence[Item], share: float) -> list[Item]:
+def evenly_spaced[Item](items: Sequence[Item], share: float) -> list[Item]:
     count = min(len(items), max(1, round(share * len(items))))
     return [items[int((n + 0.5) * len(items) / count)] for n in range(count)]

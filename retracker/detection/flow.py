@@ -49,7 +49,7 @@ class Carry(NamedTuple):
         return {name: torch.from_numpy(np.array(value)) for name, value in fields.items()}
 
     @classmethod
-    def from_state(cls, state: Mapping[str, torch.Tensor]) -> "Carry":
+    def from_state(cls, state: Mapping[str, torch.Tensor]) -> Carry:
         fields: dict[str, Any] = {name: x.numpy() if x.ndim else x.item() for name, x in state.items()}
         fields["pose"] = Pose(*fields["pose"].tolist())
         own = {name: fields.pop(name) for name in cls._fields if name != "sighting"}

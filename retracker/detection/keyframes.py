@@ -35,7 +35,7 @@ class Offers(NamedTuple):
     def wins(self) -> Bool[np.ndarray, "T A P"]:
         return self.weight > 0.5
 
-    def only(self, stays: Bool[np.ndarray, "T A P"]) -> "Offers":
+    def only(self, stays: Bool[np.ndarray, "T A P"]) -> Offers:
         return self._replace(weight=self.weight * stays, confidence=self.confidence * stays)
 
 

@@ -67,7 +67,7 @@ class Listener:
     stop: Callable[[], object] = lambda: False
     reading: Progress = silently  # of the labelled frames, before the training
 
-    def between(self, start: float, end: float) -> "Listener":
+    def between(self, start: float, end: float) -> Listener:
         """For a part of the work."""
         return replace(self, progress=lambda share: self.progress((1 - share) * start + share * end))
 

@@ -28,7 +28,7 @@ class Schedule:
         """The most frames in a row in which the net does not look for an animal."""
         return max(self.max_carried, self.max_pause)
 
-    def at_rate(self, fps: float | None) -> "Schedule":
+    def at_rate(self, fps: float | None) -> Schedule:
         """Shorten the pauses for a video with few frames per second."""
         if not fps:
             return self

@@ -53,7 +53,7 @@ class Search:
         """The first frame to read: a continued search may look back at frames that are done."""
         return max(0, self.frames.length - self.follower.schedule.max_skipped)
 
-    def through(self, numbered: Iterator[tuple[int, Image]], clip: Clip) -> Generator[None, None, None]:
+    def through(self, numbered: Iterator[tuple[int, Image]], clip: Clip) -> Generator[None]:
         """Search the frames from ``first_needed`` on; yields after each new one."""
         source = clip.source
         recent = dict(islice(numbered, self.frames.length - self.first_needed))

@@ -6,9 +6,7 @@ The defaults are those of files that store none: to change a value for new detec
 
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from typing import Any, TypeVar
-
-Group = TypeVar("Group")
+from typing import Any
 
 # The lowest and the highest value of a setting: by its name, or else by its type.
 RANGES = {
@@ -106,7 +104,7 @@ def settings_of(values: Mapping[str, Mapping[str, Any]]) -> DetectorSettings:
     return DetectorSettings(**groups)
 
 
-def group_of(name: str, values: Mapping[str, Any], defaults: Group) -> Group:
+def group_of[Group](name: str, values: Mapping[str, Any], defaults: Group) -> Group:
     """One group of settings, checked as by ``settings_of``."""
     _check_names(values, defaults)
     for key, value in values.items():

@@ -94,7 +94,7 @@ def video_clip(path: Path, height: int, width: int, num_points: int, num_frames:
     return Clip(path.name, video, xy, birth)
 
 
-def step_by_step(step: FrameStep, exported: "ExportedTracker", clip: Clip) -> Differences:
+def step_by_step(step: FrameStep, exported: ExportedTracker, clip: Clip) -> Differences:
     """The differences if both runtimes start every frame from PyTorch's state."""
     state = list(step.start().values())
     answers = []
@@ -110,7 +110,7 @@ def step_by_step(step: FrameStep, exported: "ExportedTracker", clip: Clip) -> Di
 
 
 def each_alone(
-    net: ReTracker, exported: "ExportedTracker", clip: Clip
+    net: ReTracker, exported: ExportedTracker, clip: Clip
 ) -> tuple[Differences, list[tuple[float, float]]]:
     """The differences if both trackers run as users run them, and the seconds that each takes per frame."""
     height, width = clip.video.shape[-2:]

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import lru_cache, wraps
 from math import ceil, sqrt
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import torch
 import torch.nn.functional as F
@@ -12,10 +12,8 @@ from torch import Tensor
 
 from retracker.types import CellGrid, FeatureLevel
 
-Make = TypeVar("Make", bound=Callable)
 
-
-def constant(make: Make) -> Make:
+def constant[Make: Callable](make: Make) -> Make:
     """Keep the tensors that a function makes of sizes and a device: each frame would make hundreds anew.
 
     Nobody may write into them.

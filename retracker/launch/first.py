@@ -29,7 +29,7 @@ def on_first_process(work: Callable[[], int]) -> int:
     try:
         if distributed.get_rank() == 0:
             code.fill_(work())
-    except (ValueError, OSError):
+    except ValueError, OSError:
         code.fill_(MISTAKE)  # so that no launcher starts the run again
         raise
     finally:

@@ -26,7 +26,7 @@ def start_ticks(pid: int) -> int | None:
     """When a process started, in clock ticks since boot; None if it does not exist or is a zombie."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError, NotADirectoryError):
+    except FileNotFoundError, ProcessLookupError, NotADirectoryError:
         return None
     fields = text.rpartition(")")[2].split()  # the command's name may hold anything; state is field 3
     return None if fields[0] in "ZX" else int(fields[19])
@@ -50,7 +50,7 @@ class ProcessRecord:
     command: str
 
     @classmethod
-    def of(cls, role: str, pid: int, rank: int = -1) -> "ProcessRecord":
+    def of(cls, role: str, pid: int, rank: int = -1) -> ProcessRecord:
         """The record of a running process of this host."""
         command = Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
         return cls(role, rank, pid, start_ticks(pid), boot_id(), socket.gethostname(), command.strip())

@@ -60,7 +60,7 @@ class Matches(TensorStruct):
     def __len__(self) -> int:
         return len(self.index)
 
-    def __getitem__(self, chosen: Bool[Tensor, " M"] | Int[Tensor, " K"]) -> "Matches":
+    def __getitem__(self, chosen: Bool[Tensor, " M"] | Int[Tensor, " K"]) -> Matches:
         return self.map(lambda x: x[chosen])
 
     def __repr__(self) -> str:
@@ -129,7 +129,7 @@ class Warp(TensorStruct):
         return self.positions - self.start
 
     @usual_defaults()
-    def resized(self, height: int, width: int) -> "Warp":
+    def resized(self, height: int, width: int) -> Warp:
         """Interpolate the warp bilinearly to ``height`` x ``width`` tiles; coordinates keep their scale.
 
         The flow is weighted by certainty, so that unmatched tiles do not distort their neighbours. Beyond the

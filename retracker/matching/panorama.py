@@ -23,7 +23,7 @@ def stitch(pictures: Sequence[Picture], steps: Sequence[Matrix]) -> Picture:
     to_middle = _to_middle(steps, len(pictures))
 
     # The canvas is the bounding box of all warped images.
-    corners = np.concatenate(list(map(outline, pictures, to_middle)))
+    corners = np.concatenate(list(map(outline, pictures, to_middle, strict=True)))
     left, top = corners.min(0)
     extent = np.ptp(corners, axis=0)
     longest_side = max(max(picture.shape) for picture in pictures)

@@ -87,7 +87,7 @@ class RectifiedPair:
         """The views under the best warp; None if no warp helps."""
         return self._warps[0].pair if self._warps else None
 
-    def with_threshold(self, threshold: float | int | None) -> "RectifiedPair":
+    def with_threshold(self, threshold: float | int | None) -> RectifiedPair:
         """A copy with the same warps and this threshold. What it learns later leaves the original alone."""
         pair = copy(self)
         pair.threshold = self.plain.own_threshold if threshold is None else threshold
@@ -124,7 +124,7 @@ class RectifiedPair:
             refined[index] = pair.refine(xy[index], found[index])
         return refined
 
-    def learn_from(self, reverse: "RectifiedPair") -> None:
+    def learn_from(self, reverse: RectifiedPair) -> None:
         """Try the inverse of the homography of the same views in the other order.
 
         The search often succeeds in one direction alone, and a mutual check would then reject all matches.

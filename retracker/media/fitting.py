@@ -137,7 +137,7 @@ def fit_curve(
     start = x[0].item() if against == TIME else 0.0
     values, errors, rms = _least_squares(x - start, y, degree)
     units = [_unit(_divided(curve.powers, across.powers, power)) for power in range(degree, -1, -1)]
-    coefficients = tuple(map(Coefficient, "abc", values, errors, units))
+    coefficients = tuple(map(Coefficient, "abc", values, errors, units, strict=False))
     rate = None
     if against == TIME and motion.times is not None and quantity in ("x", "y", "path", "angle"):
         name = f"angular {RATES[degree]}" if quantity == "angle" else RATES[degree]

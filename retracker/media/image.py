@@ -323,7 +323,7 @@ class AnimationFrames(Sequence):
         self._where = where
 
     @staticmethod
-    def open(path: Path) -> "AnimationFrames":
+    def open(path: Path) -> AnimationFrames:
         """Holds the compressed file in memory, since each frame builds on the one before."""
         with _decoding(path, str(path)):
             return AnimationFrames(Image.open(BytesIO(path.read_bytes())), str(path))

@@ -17,7 +17,7 @@ class SeekTable:
     keys: tuple[int, ...] = ()  # the numbers of the key frames
 
     @classmethod
-    def of(cls, frames: list[tuple[int | None, bool]]) -> "SeekTable":
+    def of(cls, frames: list[tuple[int | None, bool]]) -> SeekTable:
         """From the time of each frame, and whether it is a key frame."""
         times = tuple(time for time, _ in frames if time is not None)
         keys = tuple(t for t, (_, is_key) in enumerate(frames) if is_key)

@@ -113,7 +113,7 @@ class FrameSource(ABC):
         for index in indices:
             try:
                 yield self.read([index])[0]
-            except (ValueError, IndexError, OSError):
+            except ValueError, IndexError, OSError:
                 yield None
 
     def timed_from(self, index: int) -> Iterator[TimedFrame | None]:  # noqa: ARG002 -- a video file is decoded

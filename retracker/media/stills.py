@@ -107,5 +107,5 @@ class Stills(FrameSource):
         for index in indices:
             try:
                 yield self.image(index)
-            except (ValueError, IndexError, OSError):
+            except ValueError, IndexError, OSError:
                 yield None

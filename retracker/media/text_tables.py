@@ -12,7 +12,7 @@ from itertools import chain, islice, product
 from operator import itemgetter
 from pathlib import Path
 from sys import intern
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 from jaxtyping import Float64, Int64
@@ -31,8 +31,6 @@ MISSING = frozenset({"", "na", "n/a", "#n/a", "#nv", "<na>", "null", "none", "-"
 TRUTH = {"true": 1.0, "false": 0.0, "wahr": 1.0, "falsch": 0.0, "vrai": 1.0, "faux": 0.0}  # Excel translates
 DECIMAL_COMMA = re.compile(r"""(?:^|[;\t|])[ "]*-?\d+,\d+(?:[eE][-+]?\d+)?[ "]*(?:[;\t|\r\n]|$)""")  # a cell
 FORMULA = re.compile(r"'*[=+\-@\t\r]")  # what spreadsheets compute, unless there is an apostrophe before it
-
-Kind = TypeVar("Kind")
 
 
 class NoTable(ValueError):
@@ -287,7 +285,7 @@ class Sheet:
             raise self.mistake(f"expected one column {name}, got {count}")
         return self._place_of[name.lower()]
 
-    def rows(self) -> Iterator["Row"]:
+    def rows(self) -> Iterator[Row]:
         """The rows below the header that are not empty."""
         reader = _reader(self._lines[self._start :], self.delimiter)
         try:
@@ -357,7 +355,7 @@ class Row(NamedTuple):
         return self.mistake(f"expected {what} in column {column}, got {self.text(place)[:80]!r}")
 
 
-def open_sheet(
+def open_sheet[Kind](
     path: str | Path, kind_of: Callable[[list[str], list[list[str]]], Kind | None]
 ) -> tuple[Sheet, Kind] | None:
     """The table below the first line that ``kind_of`` takes for a header, and its kind; None without one.

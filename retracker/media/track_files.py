@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unicodedata import normalize
 from zipfile import ZipFile
 
@@ -39,8 +39,6 @@ MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
 JPEG_QUALITY = 85
-
-SomeTracks = TypeVar("SomeTracks", bound=VideoTracks)
 
 
 def write_tracks_npz(path: Path, result: VideoTracks, video: str, num_bytes: int | None = None) -> None:
@@ -124,7 +122,7 @@ def frame_numbers(result: VideoTracks) -> Sequence[int]:
     return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
 
 
-def in_rows(result: SomeTracks, rows: Sequence[int]) -> SomeTracks:
+def in_rows[SomeTracks: VideoTracks](result: SomeTracks, rows: Sequence[int]) -> SomeTracks:
     """Select some frames of a result, with their keyframes, by their rows in ascending order."""
     if len(rows) == len(result.tracks):
         return result

@@ -54,7 +54,7 @@ class Scale:
     @staticmethod
     def between(
         start: Sequence[float], end: Sequence[float], length: float, unit: str, pixel_aspect: float = 1.0
-    ) -> "Scale":
+    ) -> Scale:
         """Compute the scale at which two positions (x, y) in pixels are ``length`` apart."""
         distance = hypot((end[0] - start[0]) * pixel_aspect, end[1] - start[1])
         if distance < 1:
@@ -87,7 +87,7 @@ class Axes:
     @staticmethod
     def through(
         origin: Sequence[float], towards: Sequence[float], pixel_aspect: float = 1.0, *, flip_y: bool = False
-    ) -> "Axes":
+    ) -> Axes:
         """Make the axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels."""
         right = (towards[0] - origin[0]) * pixel_aspect
         up = origin[1] - towards[1]

@@ -307,7 +307,7 @@ def _stores_only_order(stream: av.VideoStream) -> bool:
     return stream.container.format.name == "avi" and bool(stream.codec_context.has_b_frames)
 
 
-def _decode(path: str | Path) -> Generator[Decoded, None, None]:
+def _decode(path: str | Path) -> Generator[Decoded]:
     """Frames in presentation order."""
     first, count, packets = None, 0, []
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):

@@ -80,7 +80,7 @@ class VideoWriter:
         self._start, self._ticks = 0.0, -1
         self._colours = VideoReformatter()
 
-    def __enter__(self) -> "VideoWriter":
+    def __enter__(self) -> VideoWriter:
         self._session.__enter__()
         return self
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from types import MappingProxyType
-from typing import TypeVar
 
 import torch
 import torch.nn.functional as F
@@ -20,7 +19,6 @@ try:
 except ImportError:  # optional, for GPUs
     flash_attn_func = None
 
-M = TypeVar("M", bound=nn.Module)
 # Positions of tokens: cosines and sines that rotate queries and keys, or an encoding that is added to tokens.
 Position = tuple[Tensor, Tensor] | Tensor
 BACKENDS = ("full", "linear", "flash")  # part of a net's configuration
@@ -252,7 +250,7 @@ def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:
     )
 
 
-def zero_init(layer: M) -> M:
+def zero_init[M: nn.Module](layer: M) -> M:
     """Make a layer output zeros until it is trained."""
     for parameter in layer.parameters():
         nn.init.zeros_(parameter)

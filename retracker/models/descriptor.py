@@ -32,9 +32,9 @@ class FeatureBooster(nn.Module):
         self,
         channels: int,
         out_channels: int,
-        kenc: "KeypointEncoder | None",
-        denc: "DescriptorEncoder",
-        attn_proj: "CrossBoosting | None",
+        kenc: KeypointEncoder | None,
+        denc: DescriptorEncoder,
+        attn_proj: CrossBoosting | None,
         activation: str,
         l2_normalise: bool,
     ) -> None:
@@ -48,7 +48,7 @@ class FeatureBooster(nn.Module):
         self.l2_normalise = l2_normalise
 
     @classmethod
-    def from_preset(cls, name: str) -> "FeatureBooster":
+    def from_preset(cls, name: str) -> FeatureBooster:
         """An untrained network of a released shape, e.g. ``SIFT+Boost-F``, with nothing ablated."""
         return build_booster(name, keypoint_encoder=True, cross_boosting=True, attention="aft", dropout=0.0)
 

@@ -41,7 +41,7 @@ class DetectorNet(nn.Module):
         if len(channels) != len(backbone.channels):
             raise ValueError(f"channels: expected one for each of the {len(backbone.channels)} levels")
         self.backbone = backbone
-        self.lateral = nn.ModuleList(map(projection, backbone.channels, channels))
+        self.lateral = nn.ModuleList(map(projection, backbone.channels, channels, strict=True))
         self.position = nn.Conv2d(2, channels[0], 1)
         self.context = nn.Sequential(*(attention(channels[0]) for _ in range(depth)))
         self.handed = nn.ModuleList(nn.Conv2d(a, b, 1) for a, b in zip(channels, channels[1:], strict=False))

@@ -5,17 +5,16 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import wraps
 from types import MappingProxyType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from torch.compiler import is_compiling
 
-Function = TypeVar("Function", bound=Callable)
 Kernels = Mapping[Callable, Callable]  # from operators to what runs in their place
 NO_KERNELS: Kernels = MappingProxyType({})
 _active: ContextVar[Kernels] = ContextVar("kernels", default=NO_KERNELS)
 
 
-def operator(definition: Function) -> Function:
+def operator[Function: Callable](definition: Function) -> Function:
     """Make a function an operator. It runs as written, unless a ``using`` block has a kernel for it."""
 
     @wraps(definition)

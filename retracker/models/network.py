@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from inspect import signature
 from types import MethodType
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from jaxtyping import Bool, Float, UInt8
@@ -43,7 +43,6 @@ from retracker.types import (
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
 SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
-T = TypeVar("T")
 Kept = tuple[TensorStruct, ...]  # what a stage between frames carries from one to the next; empty at first
 BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Kept], tuple[TrackState, Kept]]
 
@@ -265,7 +264,7 @@ class Network(nn.Module):
         check_parts(self)
         start_training(backbone)
 
-    def train(self, mode: bool = True) -> "Network":
+    def train(self, mode: bool = True) -> Network:
         """Switch the mode. The backbone's statistics stay frozen, whatever its own ``train`` does."""
         super().train(mode)
         freeze_statistics(self.backbone)
@@ -399,7 +398,7 @@ def takes_tokens(net: Network) -> bool:
     return all("tokens" in signature(call).parameters for call in (net.encode, *calls))
 
 
-def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:
+def run_part[T](part: Callable[..., T], *inputs: object, recompute: bool) -> T:
     """Call a part of the net; with ``recompute`` its activations are computed again in the backward pass
     instead of kept (Chen et al. 2016)."""
     again = recompute and torch.is_grad_enabled()

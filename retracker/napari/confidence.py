@@ -1,6 +1,6 @@
 """Which tracked points count as labels: settings that all widgets share."""
 
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from magicgui.widgets import CheckBox, Container, FloatSpinBox, Label, Widget
 from magicgui.widgets.bases import ValueWidget
@@ -17,10 +17,8 @@ BOX_OPTIONS: dict[str, Any] = {
 }
 ABOUT_CHECK = "Lowers the confidence of points that do not return, as after a change to another paw."
 
-Value = TypeVar("Value")
 
-
-class Shared(Generic[Value]):
+class Shared[Value]:
     """A setting of all widgets."""
 
     changed = Signal(object)

@@ -106,7 +106,7 @@ class Dataset:
     points: dict[Point, Point]  # as the project spells them, by their ``_point``
 
     @classmethod
-    def of(cls, film: Image, keypoints: Points) -> "Dataset":
+    def of(cls, film: Image, keypoints: Points) -> Dataset:
         """Raises ValueError without a project, or if several people have labelled the film."""
         folder = Path(film.metadata["root"])
         header = _header(keypoints, folder.parent.parent / deeplabcut.CONFIG)
@@ -172,7 +172,7 @@ class Dataset:
             if (self.folder / TRACKED_SUMS).exists():  # ``save`` removes it, so it is the later note
                 return self._tracked_by_sums(rows)
             tracked = self.rows(deeplabcut.read_table(self.folder / TRACKED).labels)
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return {}
         return {
             picture: row for picture, row in rows.items() if row and _are_same(row, tracked.get(picture, {}))

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import fields, replace
 from itertools import combinations
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import numpy as np
@@ -21,8 +21,6 @@ PAUSE = 10  # frames within one touch in which the two may be apart, or one be c
 LEAP = 4  # times as far from its own last place as from that of another animal
 MAX_MEASURED = 200  # poses, for the length of a body
 
-Result = TypeVar("Result", bound=VideoTracks)
-
 
 class Touch(NamedTuple):
     """The rows of a result in which two animals touch."""
@@ -35,7 +33,7 @@ class Touch(NamedTuple):
 
 
 @usual_defaults()
-def exchange(result: Result, individual: str, other: str, frame: int) -> Result:
+def exchange[Result: VideoTracks](result: Result, individual: str, other: str, frame: int) -> Result:
     """Exchange two animals of a detector's result from a frame of the video on, with their keyframes.
 
     Raises:

@@ -60,7 +60,7 @@ class TrackingConfig:
         """Whether a stage is enabled, and so are those that it needs."""
         return all(getattr(self, name).enabled for name in (stage, *NEEDS.get(stage, ())))
 
-    def override(self, changes: "TrackingConfig | Mapping[str, Any] | None") -> "TrackingConfig":
+    def override(self, changes: TrackingConfig | Mapping[str, Any] | None) -> TrackingConfig:
         """Return a copy with some settings changed: ``{"motion.enabled": False}``, or nested mappings.
 
         A whole ``TrackingConfig`` replaces all of them. Raises ValueError for an unknown name, and for a

@@ -26,7 +26,7 @@ class GroupState(TensorStruct):
     spots: Spots | None = None
     dots: Dots | None = None
 
-    def resized(self, num_slots: int) -> "GroupState":
+    def resized(self, num_slots: int) -> GroupState:
         """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""
         if self.network is None or self.network.alive.shape[1] == num_slots:
             return self

@@ -88,7 +88,7 @@ class ReTracker(OlderAttributes, Network):
     def redetection(self) -> RedetectionConfig:
         return self.tracking.redetection
 
-    def with_tracking(self, config: TrackingConfig) -> "ReTracker":
+    def with_tracking(self, config: TrackingConfig) -> ReTracker:
         """This network with other thresholds. It shares the weights, and leaves this one as it is."""
         if config == self.tracking:
             return self

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from itertools import chain, islice
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from jaxtyping import Bool, Int
 from torch import Tensor
@@ -29,8 +29,6 @@ from retracker.tracking.passes import Passes, from_regular_look, passes_of
 from retracker.tracking.reading import Clip
 from retracker.tracking.way_back import WayBack, keyframe_mask
 from retracker.types import Queries, Tracks
-
-Result = TypeVar("Result")
 
 
 class Activity(StrEnum):
@@ -52,12 +50,12 @@ class Step(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Steps(Generic[Result]):
+class Steps[Result]:
     """Work that is done by iterating over it, once. Ask for its ``result`` then, also if it was stopped."""
 
     total: int | None  # None: the video's length is not known
     earlier: int  # of the total, which a journal has the answers to; they are not yielded
-    steps: Generator[Step, None, None]
+    steps: Generator[Step]
     result: Callable[[], Result]
 
     def __iter__(self) -> Iterator[Step]:
@@ -161,7 +159,7 @@ class Driver:
 
     def _tracking(
         self, points: KeyframeTracker, clip: Clip, chunks: list[range], *, ahead: bool
-    ) -> Generator[Step, None, None]:
+    ) -> Generator[Step]:
         """For each chunk of points, a pass forward, and one backward from their last keyframe."""
         one_pass = partial(self._pass, points, ahead=ahead)
         whole = range(self.source.declared() or 0)
@@ -201,7 +199,7 @@ class Driver:
     ) -> Iterator[Step]:
         """Track some runs through the ``recorded`` frames, which the journal answers, and then the others."""
         points.begin(runs)
-        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
+        encoded: Generator[tuple[int, Frame | EncodedFrame]] = (pair for pair in frames)
         if ahead and points.gains_from_encoding_ahead(runs):
             births = set(points.runs.frame[runs].tolist())
             if any(t in recorded for t in births):
@@ -223,7 +221,7 @@ class Driver:
         """How many of the next steps need no frame."""
         return self.tracker.num_recorded if isinstance(self.tracker, RecordedTracker) else 0
 
-    def _saving(self, steps: Generator[Step, None, None], earlier: int) -> Generator[Step, None, None]:
+    def _saving(self, steps: Generator[Step], earlier: int) -> Generator[Step]:
         """The steps after the earlier ones; the journal is saved between them."""
         with closing(steps):
             for step in islice(steps, earlier, None):

@@ -114,7 +114,7 @@ def encode_ahead(
     frames: Iterable[tuple[int, Frame]],
     births: set[int],
     config: FlowConfig = FlowConfig(),
-) -> Generator[tuple[int, EncodedFrame | Frame], None, None]:
+) -> Generator[tuple[int, EncodedFrame | Frame]]:
     """Numbered frames, from the first of ``births`` on encoded in a thread. Torch's threads are divided."""
     threads = torch.get_num_threads()
     for_tracking = max(1, threads // 4)  # tracking is many small steps, which gain little from more

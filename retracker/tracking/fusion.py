@@ -13,7 +13,6 @@ The numbers were chosen on rendered clips (``retracker.data.arena``).
 import math
 from dataclasses import dataclass, replace
 from operator import itemgetter
-from typing import TypeVar
 
 import torch
 from jaxtyping import Bool, Float, Int
@@ -39,8 +38,6 @@ ROUNDS = 3  # in which points that lose a place to another look for a different 
 # Many positions are fused in groups of points, to save memory; in few, since each loops over all frames.
 GROUP_POSITIONS, MAX_GROUPS = 2**19, 4
 TINY = 1e-6  # keeps logarithms and weights finite
-
-AnyTracks = TypeVar("AnyTracks", bound=Tracks)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -256,7 +253,7 @@ def displaced_points(
     return displaced
 
 
-def hide(tracks: AnyTracks, mask: Bool[Tensor, "*shape"]) -> AnyTracks:
+def hide[AnyTracks: Tracks](tracks: AnyTracks, mask: Bool[Tensor, "*shape"]) -> AnyTracks:
     """Visible points become lost where the mask holds, with hardly any confidence: 0 means not tracked."""
     assert tracks.reason is not None
     lost = mask & tracks.visible

@@ -34,13 +34,13 @@ class Keyframes(Queries):
     point: Int[Tensor, " N"]  # from 0 on, without gaps; its keyframes lie in different frames
 
     @classmethod
-    def of(cls, points: Iterable[Iterable[Label]]) -> "Keyframes":
+    def of(cls, points: Iterable[Iterable[Label]]) -> Keyframes:
         """The view of the labels of each point."""
         rows = [(n, label.frame, label.x, label.y) for n, labels in enumerate(points) for label in labels]
         return cls.from_table(torch.tensor(rows, dtype=torch.float64).view(-1, 4))
 
     @classmethod
-    def from_table(cls, table: Float[Tensor, "K 4"]) -> "Keyframes":
+    def from_table(cls, table: Float[Tensor, "K 4"]) -> Keyframes:
         """The inverse of ``table``."""
         point, frame = table[:, :2].long().T
         return cls(xy=table[:, 2:].float(), frame=frame, point=point)
@@ -49,13 +49,13 @@ class Keyframes(Queries):
     def num_points(self) -> int:
         return int(self.point.max()) + 1 if len(self.point) else 0
 
-    def in_order(self) -> "Keyframes":
+    def in_order(self) -> Keyframes:
         """Sorted by point, and then by frame."""
         by_frame = self.frame.argsort(stable=True)
         order = by_frame[self.point[by_frame].argsort(stable=True)]
         return self.map(lambda x: x[order])
 
-    def within(self, frames: range) -> "Keyframes":
+    def within(self, frames: range) -> Keyframes:
         """Those in consecutive frames, counted from the first. Raises ValueError if a point has none."""
         is_inside = (self.frame >= frames.start) & (self.frame < frames.stop)
         inside = self.map(lambda x: x[is_inside])

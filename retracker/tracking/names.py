@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from jaxtyping import Float
 from torch import Tensor
@@ -12,8 +12,6 @@ from retracker.media.labels.queries import Labels
 from retracker.media.labels.records import Edges
 from retracker.tracking.keyframes import Keyframes, group_by_name, texts_of
 from retracker.types import Queries, VideoTracks
-
-Result = TypeVar("Result", bound=VideoTracks)
 
 
 class Names(NamedTuple):
@@ -26,10 +24,10 @@ class Names(NamedTuple):
     edges: Edges = ()
 
     @classmethod
-    def of(cls, labels: Labels) -> "Names":
+    def of(cls, labels: Labels) -> Names:
         return cls(labels.names, labels.individuals, labels.predicted, labels.parts, labels.edges)
 
-    def renamed(self, count: int, names: Sequence[str] | None, individuals: Sequence[str] | None) -> "Names":
+    def renamed(self, count: int, names: Sequence[str] | None, individuals: Sequence[str] | None) -> Names:
         """Give so many queries other names and individuals. The skeleton joins the same points as before.
 
         Raises ValueError unless there is one of each for each query.
@@ -48,7 +46,7 @@ class Names(NamedTuple):
         edges = tuple(dict.fromkeys((parts[one], parts[other]) for one, other in joined))
         return Names(names, individuals, self.predicted, individuals and parts, edges)
 
-    def grouped(self, queries: Queries) -> tuple[Keyframes, "Names"]:
+    def grouped(self, queries: Queries) -> tuple[Keyframes, Names]:
         """Make one point of an animal's queries that share a name. Returns the names of the points, too."""
         keyframes, names = group_by_name(queries, self.points, self.individuals)
         rows: dict[int, int] = {}  # for each point, one that states its individual if any does
@@ -61,7 +59,7 @@ class Names(NamedTuple):
         )
         return keyframes, self._replace(points=names, individuals=individuals, parts=parts)
 
-    def given_to(self, result: Result) -> Result:
+    def given_to[Result: VideoTracks](self, result: Result) -> Result:
         """Describe the points of a result."""
         return replace(
             result,

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import torch
@@ -21,7 +21,6 @@ from retracker.tracking.journal import Journal
 READ_BACK = 32
 READ_BACK_BYTES = 2**27
 SEEK_FROM = 64  # frames: a short excerpt that begins later is not decoded from the start of the video
-Numbered = TypeVar("Numbered")
 
 
 class OtherSizeError(ValueError):
@@ -107,7 +106,7 @@ class Clip:
         for name, value in state["shots"].items():
             setattr(self._shots, name, value.numpy() if isinstance(value, Tensor) else value)
 
-    def _until_stopped(self, frames: Iterable[Numbered]) -> Iterator[Numbered]:
+    def _until_stopped[Numbered](self, frames: Iterable[Numbered]) -> Iterator[Numbered]:
         for frame in frames:
             self.stopped = self.stopped or (self._stop is not None and bool(self._stop()))
             if self.stopped:

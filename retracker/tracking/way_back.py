@@ -11,7 +11,6 @@ video's length and not with its square. Hidden frames have no stations, so probe
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 import torch
 import torch.nn.functional as F
@@ -30,7 +29,6 @@ REACH = 6  # earlier stations that a probe visits; about so many probes of a poi
 QUORUM = 2 / 3  # where legs meet, about half of the probes follow each of them
 PROBES_AT_ONCE = 2048
 
-AnyTracks = TypeVar("AnyTracks", bound=Tracks)
 Reader = Callable[[range], Iterable[tuple[int, Frame]]]  # yields the numbered frames of a span, in its order
 
 
@@ -98,7 +96,7 @@ def keyframe_mask(rows: Int[Tensor, " K"], points: Int[Tensor, " K"], tracks: Tr
     return given
 
 
-def with_doubt(tracks: AnyTracks, confirmed: Bool[Tensor, "T N"]) -> AnyTracks:
+def with_doubt[AnyTracks: Tracks](tracks: AnyTracks, confirmed: Bool[Tensor, "T N"]) -> AnyTracks:
     """The tracks, less confident where they are visible but not confirmed."""
     most = torch.where(tracks.visible & ~confirmed, DOUBTFUL, 1.0)
     return replace(tracks, confidence=tracks.confidence.minimum(most))

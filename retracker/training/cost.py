@@ -55,7 +55,7 @@ class Work:
     traffic: float  # bytes that are read or written
     operators: float
 
-    def repeated(self, num_frames: float, num_calls: float) -> "Work":
+    def repeated(self, num_frames: float, num_calls: float) -> Work:
         """The work of one frame, done for so many frames in so many calls."""
         return Work(self.flops * num_frames, self.traffic * num_frames, self.operators * num_calls)
 

@@ -41,7 +41,7 @@ class NetModule(pl.LightningModule, ABC):
         loss: nn.Module,
         optimisation: Optimisation,
         ema_decay: float,
-        guard: "NonFiniteGuard",
+        guard: NonFiniteGuard,
     ) -> None:
         super().__init__()
         self.net, self.loss, self.net_config = net, loss, dict(net_config)
@@ -166,7 +166,7 @@ class TrackingModule(NetModule):
         optimisation: Optimisation,
         supervision: Supervision,
         ema_decay: float,
-        guard: "NonFiniteGuard",
+        guard: NonFiniteGuard,
     ) -> None:
         super().__init__(net, net_config, loss, optimisation, ema_decay, guard)
         self.supervision = supervision

@@ -55,7 +55,7 @@ def read_errors_explained() -> Iterator[None]:
     """Raise RunFailed for a checkpoint that cannot be read at the moment, as from a network drive."""
     try:
         yield
-    except (FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError):
+    except FileNotFoundError, PermissionError, IsADirectoryError, NotADirectoryError:
         raise
     except OSError as error:
         raise RunFailed(

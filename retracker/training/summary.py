@@ -253,7 +253,7 @@ def read_record(directory: Path) -> dict | None:
     """The content of ``run.json``; None if it is missing or not readable by this version."""
     try:
         record = json.loads((directory / RECORD).read_text("utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return record if isinstance(record, dict) and record.get("format") == FORMAT else None
 

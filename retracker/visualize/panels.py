@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import batched
 from math import ceil
 
 import numpy as np
@@ -89,7 +90,7 @@ def _grid(tiles: list[Picture]) -> UInt8[Tensor, "3 high wide"]:
 
 
 def _rows(tiles: list[Picture], columns: int) -> list[Picture]:
-    return [join_horizontally(tiles[i : i + columns], colour=PANEL) for i in range(0, len(tiles), columns)]
+    return [join_horizontally(row, colour=PANEL) for row in batched(tiles, columns, strict=False)]
 
 
 def _titled(tile: Picture, title: str, corner: str = "la") -> Picture:

@@ -60,7 +60,9 @@ def test_a_benchmark_lists_reads_and_scores_its_items(root_of, layout, tmp_path)
     assert len(set(benchmark.groups)) == groups and len(benchmark.groups) in (0, len(benchmark))
     assert benchmark.is_subset or not published_rows(benchmark)  # these files hold only a few items
     items = [each.read(len(each) - 1) for each in (benchmark, again)]
-    assert all(map(torch.equal, *(x.tensors() if hasattr(x, "video") else x.images for x in items)))
+    assert all(
+        map(torch.equal, *(x.tensors() if hasattr(x, "video") else x.images for x in items), strict=True)
+    )
     benchmark.read = lambda _: items[0]
     scores = score(benchmark)
     found = benchmark.summarise([scores])

@@ -39,7 +39,7 @@ def test_the_first_375_of_each_scene_are_read_as_the_lines_they_were_made_from(m
     assert "not to be compared" in ours.protocol["selection"]
     assert public.protocol["selection"] == "the public list"
     parts = [(pair.pose_0to1, *pair.images, *pair.intrinsics) for pair in (ours.read(0), public.read(6))]
-    assert all(map(torch.equal, *parts))
+    assert all(map(torch.equal, *parts, strict=True))
 
 
 @pytest.mark.parametrize(

@@ -82,10 +82,10 @@ def test_poses_are_those_of_the_official_steps_bit_for_bit(count, far):
     points = seen(count, seed=count, noise_px=0.3, wrong=0.2 if count > 6 else 0.0, far=far)
     # fx0 500, fy0 520, fx1 610, fy1 600: SuperGlue's typo takes fx0 and fy1 twice each.
     assert FOCALS["first_x_second_y"](*CAMERAS) == 550 and FOCALS["mean_focal"](*CAMERAS) == 557.5
-    inliers, *pose = official_pose(*map(metrics.normalised, points, CAMERAS), 0.5 / 550)
+    inliers, *pose = official_pose(*map(metrics.normalised, points, CAMERAS, strict=True), 0.5 / 550)
     cv2.setRNGSeed(count)  # which changes nothing
     with nullcontext() if inliers else pytest.raises(NoSolutionError):
-        assert all(map(np.array_equal, opencv()(*points, CAMERAS, 0.5), pose))
+        assert all(map(np.array_equal, opencv()(*points, CAMERAS, 0.5), pose, strict=True))
 
 
 @pytest.mark.parametrize("points", [np.full((20, 2), 100.0), np.zeros((20, 2)), np.c_[:20.0, :20.0]])
@@ -234,7 +234,7 @@ def test_official_pixels_give_the_official_numbers(root_of, steps, name, thresho
     for index in indices:
         item, points = noisy_matches(benchmark, index)
         xy, cameras, motion = steps(root_of(name), item, points)
-        xy0, xy1 = map(metrics.normalised, xy, cameras)
+        xy0, xy1 = map(metrics.normalised, xy, cameras, strict=True)
         focal = np.mean([cameras[0][0, 0], cameras[1][1, 1]] * 2)
         _, rotation, translation = official_pose(xy0, xy1, threshold_px / focal)
         angle = metrics.rotation_error(rotation, motion[:3, :3])

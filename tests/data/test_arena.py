@@ -38,7 +38,7 @@ def test_every_query_is_visible_in_its_frame(kind):
 
 
 def test_a_clip_is_a_function_of_its_number():
-    assert all(map(torch.equal, arena("swarm")[3].tensors(), arena("swarm")[3].tensors()))
+    assert all(map(torch.equal, arena("swarm")[3].tensors(), arena("swarm")[3].tensors(), strict=True))
 
 
 def test_validation_clips_are_not_those_of_training():

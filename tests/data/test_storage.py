@@ -293,7 +293,7 @@ def test_a_zipped_data_set_is_the_same_with_any_cache_and_leaves_nothing_behind(
     assert not list(temporary.iterdir())
     monkeypatch.undo()  # workers hand tensors over through a socket, whose path may not be as long
     evicting = TracksFolder(url, DiskCache(str(tmp_path / "small"), limit_gb=1e-4))
-    assert all(map(same, DataLoader(evicting, num_workers=2, collate_fn=itemgetter(0)), direct))
+    assert all(map(same, DataLoader(evicting, num_workers=2, collate_fn=itemgetter(0)), direct, strict=True))
 
 
 def test_a_file_that_an_archive_lacks_is_no_outage_on_systems_without_linuxs_error_numbers(monkeypatch):

@@ -317,7 +317,7 @@ def result_of(labels):
     xy = torch.tensor([label[2:4] for label in labels]).view(2, -1, 2)
     visible = xy.isfinite().all(-1)
     individuals = tuple(normalize("NFC", label.individual) for label in first)
-    names = tuple(map(point_name, individuals, [label.part for label in first]))
+    names = tuple(map(point_name, individuals, [label.part for label in first], strict=True))
     return TrackResult(
         tracks=xy.nan_to_num(1.0),
         visible=visible,

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
@@ -11,7 +11,6 @@ from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
 from retracker.data.storage import INITIAL_RETRIES, PAUSES, http_status, is_outage
 from retracker.host import Outage
 
-T = TypeVar("T")
 Report = Callable[[str], None]  # shows a line to the user
 
 HUB = "https://huggingface.co/datasets/"
@@ -30,7 +29,7 @@ class Retries:
         self.report = report
         self.has_answered = False  # until then, the address may be wrong or the machine offline
 
-    def run(self, address: str, request: Callable[[], T], progress: Callable[[], int] = lambda: 0) -> T:
+    def run[T](self, address: str, request: Callable[[], T], progress: Callable[[], int] = lambda: 0) -> T:
         """Call ``request`` until it succeeds. Failures are counted anew whenever ``progress`` has grown.
 
         Raises Outage if the server refuses, or fails for minutes. Errors of the disk are raised as they are.

@@ -43,7 +43,7 @@ class Waves(TensorStruct):
         swing = (self.amplitude[..., None, :, :] * angle.sin()).sum(-1)
         return self.base[..., None, :] + self.drift[..., None, :] * clock + swing
 
-    def sped_up(self, factor: float) -> "Waves":
+    def sped_up(self, factor: float) -> Waves:
         """The same path, run ``factor`` times as fast."""
         return replace(self, drift=self.drift * factor, frequency=self.frequency * factor)
 
@@ -75,7 +75,7 @@ class Surface:
     def foreground(self) -> bool:
         return self.ellipsoid or self.outline is not None
 
-    def sped_up(self, factor: float) -> "Surface":
+    def sped_up(self, factor: float) -> Surface:
         ripple = replace(self.ripple, speed=[speed * factor for speed in self.ripple.speed])
         return replace(self, motion=self.motion.sped_up(factor), ripple=ripple)
 

@@ -1,14 +1,12 @@
 """Disjoint seeds for training and validation, and the random numbers that scenes are drawn with."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import torch
 from jaxtyping import Float
 from torch import Tensor
 
 RESERVED = 1 << 32  # seeds below are for validation and tests; training's are hashed to above
-Choice = TypeVar("Choice")
 
 
 def training_seed(stream: int, index: int) -> int:
@@ -40,7 +38,7 @@ class SeededRandom:
     def sign(self) -> float:
         return 1.0 if self.chance(0.5) else -1.0
 
-    def pick(self, choices: Sequence[Choice]) -> Choice:
+    def pick[Choice](self, choices: Sequence[Choice]) -> Choice:
         return choices[self.integer(0, len(choices) - 1)]
 
 

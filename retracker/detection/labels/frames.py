@@ -41,7 +41,7 @@ class LabelledFrame:
         is_placed = np.isfinite(self.points[..., 0])
         return is_placed if self.hidden is None else is_placed | self.hidden
 
-    def rearranged(self, columns: Int[np.ndarray, "a p"]) -> "LabelledFrame":
+    def rearranged(self, columns: Int[np.ndarray, "a p"]) -> LabelledFrame:
         """The frame with these of its points, which are counted animal by animal; -1 is one without label."""
 
         def taken(values: np.ndarray, missing: float) -> np.ndarray:
@@ -90,7 +90,7 @@ class LabelledFrames:
     edges: Edges = ()
     sources: tuple[SourceCount, ...] = ()
     order: tuple[str, ...] = ()  # of the parts, and of the landmarks that the sources list among them
-    landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
+    landmarks: LabelledFrames | None = None  # the points of no animal, as the parts of one further body
     empty_frames: tuple[LabelledFrame, ...] = ()  # without points: a person said that they show no animal
 
     @property
@@ -98,7 +98,7 @@ class LabelledFrames:
         """The doubts, as they are said."""
         return tuple(sentences(self.doubts))
 
-    def with_empty_frames(self, frames: Sequence[LabelledFrame]) -> "LabelledFrames":
+    def with_empty_frames(self, frames: Sequence[LabelledFrame]) -> LabelledFrames:
         """Add frames without an animal, each image once. An image that has labels is not empty."""
         labelled = {frame.checksum for frame in self.frames}
         empty = {frame.checksum: frame for frame in frames if frame.checksum not in labelled}
@@ -106,13 +106,13 @@ class LabelledFrames:
         doubts += [NOT_EMPTY.of(frame.name) for frame in frames if frame.checksum in labelled]
         return replace(self, empty_frames=tuple(empty.values())).with_doubts(*doubts)
 
-    def with_doubts(self, *doubts: Doubt) -> "LabelledFrames":
+    def with_doubts(self, *doubts: Doubt) -> LabelledFrames:
         return replace(self, doubts=(*self.doubts, *doubts))
 
-    def with_remarks(self, *remarks: str) -> "LabelledFrames":
+    def with_remarks(self, *remarks: str) -> LabelledFrames:
         return self.with_doubts(*plain(*remarks))
 
-    def with_parts(self, parts: Sequence[str]) -> "LabelledFrames":
+    def with_parts(self, parts: Sequence[str]) -> LabelledFrames:
         """Only these of its parts, in this order."""
         columns = np.arange(len(self.names)).reshape(-1, len(self.parts))
         columns = columns[:, [self.parts.index(part) for part in parts]]

@@ -356,7 +356,7 @@ def _own_image(label: Label, source: Path) -> Image | None:
     """The image that a label was placed on, unless it is missing or damaged."""
     try:
         return labelled_image(label, source)
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return None
 
 

@@ -16,7 +16,7 @@ def are_copies(file: Path, other: Path) -> bool:
     if file.is_dir() and other.is_dir():
         images, others = pictures_in(file), pictures_in(other)
         have_same_names = [one.name for one in images] == [one.name for one in others]
-        return have_same_names and all(map(are_copies, images[:1], others))
+        return have_same_names and all(map(are_copies, images[:1], others[:1], strict=True))
     with suppress(OSError):
         return file.stat().st_size == other.stat().st_size and size_and_start(file) == size_and_start(other)
     return False

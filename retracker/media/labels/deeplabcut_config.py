@@ -133,7 +133,7 @@ def _stored_video(path: str, settings: Any) -> StoredVideo:
     video = StoredVideo.at(path)
     try:
         left, right, top, bottom = map(int, settings["crop"].split(","))
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return video
     return video._replace(crop=(left, top, right, bottom))
 

@@ -14,7 +14,7 @@ class Kind(NamedTuple):
     is_loss: bool = False  # labels are left out
     limit: int = MAX_LISTED  # of the subjects that are named
 
-    def of(self, *subjects: str) -> "Doubt":
+    def of(self, *subjects: str) -> Doubt:
         return Doubt(self, subjects)
 
 

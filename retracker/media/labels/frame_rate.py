@@ -26,7 +26,7 @@ def _is_uneven(video: VideoFile) -> bool:
         if video.path.stat().st_size > MAX_SCANNED_BYTES:
             return False
         count, times = scan_packets(video.path)
-    except (ValueError, OSError):  # damage is named where the frames are read
+    except ValueError, OSError:  # damage is named where the frames are read
         return False
     if times is None or len(times) < 2:  # AVI has no times, but its index counts the dropped frames
         return video.path.suffix.lower() == ".avi" and (video.declared() or 0) > count + MISCOUNTED

@@ -27,7 +27,7 @@ class LabelGrid(Iterable[Label]):
     provenance: Int8[np.ndarray, "R N"]  # its place in PROVENANCES
 
     @classmethod
-    def of(cls, labels: Iterable[Label]) -> "LabelGrid":
+    def of(cls, labels: Iterable[Label]) -> LabelGrid:
         """Of a point's labels in one frame, the last counts."""
         if isinstance(labels, LabelGrid):
             return labels
@@ -62,7 +62,7 @@ class LabelGrid(Iterable[Label]):
         frames: Sequence[int],
         xy: Float[np.ndarray, "R N 2"],
         confidence: Float[np.ndarray, "R N"],
-    ) -> "LabelGrid":
+    ) -> LabelGrid:
         """A program's positions in one video. ``roles`` are the individual and the part of each column."""
         return cls(
             points=[Label(part, nan, nan, nan, individual) for individual, part in roles],

@@ -74,7 +74,7 @@ class StoredVideo(NamedTuple):
         return file.stat().st_size != self.num_bytes
 
     @classmethod
-    def of(cls, video: Any, name: str = "video") -> "StoredVideo":
+    def of(cls, video: Any, name: str = "video") -> StoredVideo:
         """A video as ``track`` takes it, but for an iterator. ``name`` is for one that is no file."""
         frames = open_frames(video)
         if isinstance(video, str | os.PathLike) and Path(video).exists():
@@ -84,7 +84,7 @@ class StoredVideo(NamedTuple):
         return cls(name, frames=frames)
 
     @classmethod
-    def at(cls, path: str, size: tuple[int, int] | None = None) -> "StoredVideo":
+    def at(cls, path: str, size: tuple[int, int] | None = None) -> StoredVideo:
         """The video at a path of any machine."""
         return cls(stem_of(path), path, size)
 
@@ -141,7 +141,7 @@ class LabelFile(NamedTuple):
     on_placed: str = ""  # a further remark, if any of its labels are used as a person's
 
 
-TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]
+type TableReader = Callable[[Sheet, LabelledVideo], LabelFile]
 
 
 class Export(NamedTuple):
@@ -163,7 +163,7 @@ class LabelFormat:
     title: str = ""  # in the list of the formats that are read; without one, its endings stand there
     endings: tuple[str, ...]  # of its files, which the browser app offers to open
     # The labels of a file or a folder; None for one of another program. Raises ValueError if it is damaged.
-    read: Callable[[Path, "LabelledVideo"], LabelFile | None] | None = None
+    read: Callable[[Path, LabelledVideo], LabelFile | None] | None = None
     # From the cells of a text table's line and of the lines above: its reader, if this is the header.
     table_reader: Callable[[list[str], list[list[str]]], TableReader | None] | None = None
     write: Callable[[Path, Iterable[Label]], None] | None = None
@@ -183,7 +183,7 @@ class Calibration(NamedTuple):
         down = -y if self.is_y_up else y
         return x / self.pixel_size[0] + self.origin[0], down / self.pixel_size[1] + self.origin[1]
 
-    def in_unit(self, unit: str) -> "Calibration":
+    def in_unit(self, unit: str) -> Calibration:
         """The same in another unit; unchanged unless both are known lengths."""
         if not {unit, self.unit} <= MICRONS.keys():
             return self

@@ -5,15 +5,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
 from functools import cache, cached_property
 from pathlib import Path, PureWindowsPath
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from retracker.media.files import folded
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.pairings import Pairing, folded_parts, pairing_of
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo
-
-Item = TypeVar("Item")
 
 
 class Fit(IntEnum):
@@ -179,7 +177,9 @@ def owners_of(video: LabelledVideo, rivals: Sequence[Wanted]) -> tuple[list[Want
     return best, len({one.stored.title for one in best}) == 1
 
 
-def _best(items: Sequence[Item], likeness: Callable[[Item], Any], fit: Callable[[Item], Fit]) -> list[Item]:
+def _best[Item](
+    items: Sequence[Item], likeness: Callable[[Item], Any], fit: Callable[[Item], Fit]
+) -> list[Item]:
     """Rank by contents, and then by path. Contents are read only as far as they may change the choice."""
     if len(items) == 1:
         return list(items)
@@ -188,7 +188,7 @@ def _best(items: Sequence[Item], likeness: Callable[[Item], Any], fit: Callable[
     return proven or _highest(_highest(items, fit), likeness)
 
 
-def _highest(items: Sequence[Item], key: Callable[[Item], Any]) -> list[Item]:
+def _highest[Item](items: Sequence[Item], key: Callable[[Item], Any]) -> list[Item]:
     values = list(map(key, items))
     most = max(values)
     return [item for item, value in zip(items, values, strict=True) if value == most]

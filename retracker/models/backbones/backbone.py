@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import torch
 from jaxtyping import Float
@@ -16,7 +15,6 @@ from retracker.types import FeatureLevel, FeaturePyramid
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
 IMAGENET_STD = (0.229, 0.224, 0.225)
-M = TypeVar("M", bound=nn.Module)
 MIN_NORM = 1e-4  # of a feature vector: a cell without content must not send back a huge gradient
 
 
@@ -40,15 +38,15 @@ class Backbone(nn.Module):
         """
         return None
 
-    def weight_targets(self) -> "tuple[WeightTarget, ...]":
+    def weight_targets(self) -> tuple[WeightTarget, ...]:
         """The parts that can start from released weights: none, unless a subclass names them."""
         return ()
 
-    def external_targets(self) -> "tuple[WeightTarget, ...]":
+    def external_targets(self) -> tuple[WeightTarget, ...]:
         """The frozen parts that checkpoints do not hold: they always get their released weights."""
         return ()
 
-    def train(self, mode: bool = True) -> "Backbone":
+    def train(self, mode: bool = True) -> Backbone:
         """Switch the mode, but never let batch statistics move: a frame must not depend on its batch."""
         super().train(mode)
         freeze_statistics(self)
@@ -110,7 +108,7 @@ def if_known(tokens: Tensor | None) -> dict[str, Tensor]:
     return {} if tokens is None else {"tokens": tokens}
 
 
-def freeze(module: M) -> M:
+def freeze[M: nn.Module](module: M) -> M:
     """Take every parameter of a module out of training."""
     return module.requires_grad_(requires_grad=False)
 

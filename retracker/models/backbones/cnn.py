@@ -28,7 +28,7 @@ STOCK_CNNS = ("resnet18", "resnet50", "vgg16_bn", "vgg19_bn")  # those of config
 class CnnFpn(Backbone):
     """A convolutional body and its top-down pathway; ``channels`` are those of the levels, coarse to fine."""
 
-    def __init__(self, body: "CnnBody", channels: Sequence[int], standardise: bool = False) -> None:
+    def __init__(self, body: CnnBody, channels: Sequence[int], standardise: bool = False) -> None:
         super().__init__()
         if len(channels) != len(body.strides):
             raise ValueError(

@@ -38,7 +38,7 @@ GRID_STRIDE = 16  # the input is resized so that one token covers this many pixe
 class Dino(Backbone):
     """A single level: the tokens of a frozen vision transformer."""
 
-    def __init__(self, body: "DinoBody") -> None:
+    def __init__(self, body: DinoBody) -> None:
         super().__init__()
         self.normalise = ImageNetNormalise()
         self.body = body
@@ -66,7 +66,7 @@ class DinoCnn(Backbone):
     """
 
     def __init__(
-        self, dino: "DinoBody", cnn: CnnBody, channels: Sequence[int], standardise: bool = False
+        self, dino: DinoBody, cnn: CnnBody, channels: Sequence[int], standardise: bool = False
     ) -> None:
         super().__init__()
         if len(channels) != len(cnn.strides) or cnn.strides[0] > dino.stride:
@@ -161,7 +161,7 @@ class DinoBody(nn.Module):
             tokens = tokens + block.ls2(block.mlp(block.norm2(tokens)))
         return vit.norm(tokens)[:, 1:]
 
-    def train(self, mode: bool = True) -> "DinoBody":
+    def train(self, mode: bool = True) -> DinoBody:
         """Switch the mode of the correction; the transformer stays as it was released."""
         super().train(mode)
         self.vit.eval()

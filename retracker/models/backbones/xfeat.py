@@ -263,7 +263,7 @@ class XFeatKeypoints(nn.Module):
             size=torch.tensor(image.shape[-2:]),
         )
 
-    def train(self, mode: bool = True) -> "XFeatKeypoints":
+    def train(self, mode: bool = True) -> XFeatKeypoints:
         """Frozen: batch statistics stay as released."""
         super().train(mode)
         self.xfeat.eval()

@@ -7,7 +7,6 @@ one that does not come to fit better stays where it started.
 """
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 import numpy as np
 import torch
@@ -30,7 +29,7 @@ STEP_LIMITS = StepLimits(shift=1.0, turn=0.3, min_gain=0.05)
 LUMA = (0.299, 0.587, 0.114)  # Rec. 601
 SOLVED_AT_ONCE = 8  # patches on a CPU, always as many: products of other sizes round differently
 
-Grey: TypeAlias = Float[Tensor, "_ _"]  # an image's grey values
+type Grey = Float[Tensor, "_ _"]  # an image's grey values
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -83,7 +82,7 @@ def extract_patches(image: Grey, points: Float[Tensor, "N 2"], *, crop: bool = F
     )
     weights = weights_inside(image, points, window) if crop else window.weights.expand(len(points), -1)
     with torch.autocast(image.device.type, enabled=False):  # half precision cannot tell a tenth of a pixel
-        first, *others = map(solve, samples.split(at_once, dim=1), weights.split(at_once))
+        first, *others = map(solve, samples.split(at_once, dim=1), weights.split(at_once), strict=True)
     return first.map(lambda *parts: torch.cat(parts)[:count], *others)
 
 

@@ -20,7 +20,7 @@ class PatchTracks(TensorStruct):
     held: Bool[Tensor, " N"]  # whether the patch was found there
 
     @classmethod
-    def resting(cls, xy: Float[Tensor, "N 2"]) -> "PatchTracks":
+    def resting(cls, xy: Float[Tensor, "N 2"]) -> PatchTracks:
         """Upright patches without motion, not found yet."""
         upright = torch.eye(2, device=xy.device).repeat(len(xy), 1, 1)
         held = torch.zeros(len(xy), dtype=torch.bool, device=xy.device)

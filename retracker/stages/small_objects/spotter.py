@@ -6,7 +6,6 @@ scaled to the thing's size and expressed relative to its colour, so it has nothi
 """
 
 from dataclasses import dataclass
-from typing import TypeVar
 
 import torch
 from jaxtyping import Float
@@ -18,7 +17,6 @@ from retracker.types import TensorStruct
 NUM_PLANES = 6  # likeness to the spot's colour and difference of hue: in both frames, and of their change
 NUM_PRIORS = 6
 COASTING = 0.6  # of its speed that a missing spot is taken to keep from frame to frame: it may have been hit
-Frames = TypeVar("Frames", Tensor, float)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,7 +71,7 @@ class Spotter(nn.Module):
         return torch.cat([cells, torch.zeros_like(cells[:, :1])], dim=1)
 
 
-def coasted(missing: Frames) -> Frames:
+def coasted[Frames: (Tensor, float)](missing: Frames) -> Frames:
     """How far a spot is expected from where it was last seen, in steps of the speed that it had there."""
     return (1 - COASTING ** (1 + missing)) / (1 - COASTING)
 

@@ -27,7 +27,7 @@ class Spots(TensorStruct):
     missing: Int[Tensor, "*N"]  # frames in a row in which neither network nor spotter had it
     origin: Origins | None = None  # only with a lookout
 
-    def only(self, kept: Bool[Tensor, "*N"]) -> "Spots":
+    def only(self, kept: Bool[Tensor, "*N"]) -> Spots:
         """These spots, of which no others than the ``kept`` ones are looked for."""
         looks = replace(self.looks, isolation=self.looks.isolation * kept)
         if self.origin is None:

@@ -256,7 +256,7 @@ def with_turns(state: Turns, chosen: Selection, turns: Turns) -> Turns:
     """The state with the ``turns`` of the chosen points. Their first looks never change."""
     return replace(
         state,
-        mean=tuple(map(chosen.put, state.mean, turns.mean)),
+        mean=tuple(map(chosen.put, state.mean, turns.mean, strict=True)),
         belief=chosen.put(state.belief, turns.belief),
         turned_frames=chosen.put(state.turned_frames, turns.turned_frames),
         lost_frames=chosen.put(state.lost_frames, turns.lost_frames),

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stdout, suppress
 from multiprocessing.connection import wait
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import torch
@@ -25,8 +25,6 @@ JOB_BYTES, PIXEL_BYTES, FRAME_BYTES = 2**30, 200, 30 * FUSED_POSITION_BYTES
 JOB_FRAMES = 50  # fewer are not worth a process
 PROBED_PER_CORE = 4  # videos that are looked at to choose the number of jobs
 POLL_S = 0.1
-
-Outcome = TypeVar("Outcome")
 
 
 def default_num_jobs(videos: Sequence[Video], window: Window, device: torch.device) -> int:
@@ -51,7 +49,7 @@ def default_num_jobs(videos: Sequence[Video], window: Window, device: torch.devi
     return max(1, min(cores, len(videos), busy, fitting))
 
 
-def in_jobs(
+def in_jobs[Outcome](
     work: Callable[[int, Stop], Outcome], titles: Sequence[str], num_jobs: int, stop: Stop, *, on_cpu: bool
 ) -> Iterator[tuple[int, Outcome | ChildProcessError]]:
     """Call ``work`` with the number of each title; yields that and its outcome, or why its process died.
@@ -116,7 +114,7 @@ class _Pool:
         index = self._busy.pop(pipe)
         try:
             outcome = pipe.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._processes[pipe].join()
             code = self._processes[pipe].exitcode
             how = f"was killed by signal {-code}; if memory ran out, lower --jobs" if code < 0 else "failed"

@@ -41,7 +41,7 @@ class RunFacts(NamedTuple):
     weights: object
     options: dict[str, object]
 
-    def for_video(self, video: list[str], keyframes: Sequence[Sequence[float]]) -> "RunFacts":
+    def for_video(self, video: list[str], keyframes: Sequence[Sequence[float]]) -> RunFacts:
         """Those of the same detector with another video and its keyframes."""
         assert isinstance(self.queries, detecting.DetectorFacts)
         return self._replace(video=video, queries=self.queries._replace(keyframes=keyframes))

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from unicodedata import normalize
 
 import numpy as np
@@ -20,8 +20,6 @@ from retracker.study.project.points import TRACK_FIELDS, Point
 from retracker.types import VideoTracks
 
 NEAR = 3 * REACH  # frames on each side of a label; it has spread to less than half of them
-
-Tracks = TypeVar("Tracks", bound=VideoTracks)
 
 
 class Exchange(NamedTuple):
@@ -50,12 +48,14 @@ def sorted_labels(
     return points
 
 
-def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, Point]) -> Tracks:
+def named_by_labels[Tracks: VideoTracks](
+    result: Tracks, names: Sequence[str], points: Mapping[int, Point]
+) -> Tracks:
     """Call a detector's animals as a labelled video does. Without keyframes, it has named them by place."""
     return in_order(result, order_by_labels(result, names, points))
 
 
-def in_order(result: Tracks, order: Int[np.ndarray, " N"]) -> Tracks:
+def in_order[Tracks: VideoTracks](result: Tracks, order: Int[np.ndarray, " N"]) -> Tracks:
     """Give each of a result's points the track of another column."""
     fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
     return replace(result, **{name: own[:, order] for name, own in fields.items() if own is not None})

@@ -93,7 +93,7 @@ class Point:
     name: str = ""  # empty: it is shown by its key
     wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that the user has rejected
     origin: object = None  # tells apart tracks from files, which may have the same anchors
-    before: "Point | None" = field(default=None, repr=False)  # as it was before its latest corrections
+    before: Point | None = field(default=None, repr=False)  # as it was before its latest corrections
     kind: Kind = Kind.TRACKED
     individual: str | None = None  # if its file or its detector tells animals apart
     # The frames in which the user says that it is hidden, each with its estimated (x, y) or with ().
@@ -107,7 +107,7 @@ class Point:
         object.__setattr__(self, "part", self.part or self.name)
 
     @staticmethod
-    def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
+    def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> Point:
         """A point that is known only at its query."""
         return Point(key, hue, (), np.zeros(num_frames, TRACK)).corrected(anchor)
 
@@ -118,7 +118,7 @@ class Point:
         lab = np.array([[[LIGHTNESS, CHROMA * np.cos(angle), CHROMA * np.sin(angle)]]], np.float32)
         return (255 * cv2.cvtColor(lab, cv2.COLOR_Lab2RGB)[0, 0]).round().astype(int).tolist()
 
-    def corrected(self, anchor: Anchor) -> "Point":
+    def corrected(self, anchor: Anchor) -> Point:
         """A copy with a new anchor, which is to be tracked again between the anchors before and after it.
 
         The track after the anchor is dropped. That before it is stale, or dropped if it was tracked backward.
@@ -155,7 +155,7 @@ class Point:
             before=before if tuple(wrong) == self.wrong else None,
         )
 
-    def _with_keyframe(self, anchor: Anchor) -> "Point":
+    def _with_keyframe(self, anchor: Anchor) -> Point:
         """The frame is stale until the label has spread, and is no longer marked as wrong."""
         track = self.track.copy()
         if any(old.t == anchor.t and dist(old, anchor) > MOVED_PX for old in self.labels):
@@ -177,12 +177,12 @@ class Point:
         near[near == np.float32(APPROVED)] = UNSURE / 2
         return track
 
-    def hidden_in(self, t: int) -> "Point":
+    def hidden_in(self, t: int) -> Point:
         """A copy that is hidden in a frame, whatever its track says."""
         estimate = tuple(self.track["tracks"][t].tolist()) if self.track["known"][t] else ()
         return replace(self.without_label(t), occluded={**self.occluded, t: estimate})
 
-    def without_label(self, t: int) -> "Point":
+    def without_label(self, t: int) -> Point:
         """A copy that has no answer in a frame. What an anchor led to is open again."""
         occluded = {frame: estimate for frame, estimate in self.occluded.items() if frame != t}
         anchors = tuple(anchor for anchor in self.anchors if anchor.t != t)
@@ -199,7 +199,7 @@ class Point:
         kind = self.kind if anchors else Kind.DETECTED
         return replace(self, anchors=anchors, occluded=occluded, track=track, kind=kind, before=None)
 
-    def with_answers_of(self, former: "Point") -> "Point":
+    def with_answers_of(self, former: Point) -> Point:
         """A copy with what the user said of the point that it replaces, where it has no label of its own."""
         placed = {anchor.t for anchor in self.labels}
         labels = [anchor for anchor in former.labels if anchor.t not in placed]
@@ -210,7 +210,7 @@ class Point:
         occluded = {t: estimate for t, estimate in former.occluded.items() if t not in anchors}
         return replace(self, anchors=tuple(sorted(anchors.values())), track=track, occluded=occluded)
 
-    def spliced(self, other: "Point", frames: range) -> "Point":
+    def spliced(self, other: Point, frames: range) -> Point:
         """A copy with the track, the labels and the marks of another point in some frames."""
         start, stop = frames.start, frames.stop
         anchors: list[Anchor] = []
@@ -227,7 +227,7 @@ class Point:
         )
         return whole.with_wrong((first, last) for first, last in wrong if first <= last)
 
-    def restarted(self, kind: Kind, anchors: Iterable[Anchor]) -> "Point":
+    def restarted(self, kind: Kind, anchors: Iterable[Anchor]) -> Point:
         """A point of this kind that is known only at these anchors; a fixed one is known throughout."""
         anchors = tuple(anchors)
         track = np.zeros(len(self.track), TRACK)
@@ -328,7 +328,7 @@ class Point:
             if (is_near & new["visible"] & old["visible"] & (old["confidence"] >= UNSURE)).all():
                 self.track[rest] = self.before.track[rest]
 
-    def with_wrong(self, stretches: Iterable[Any]) -> "Point":
+    def with_wrong(self, stretches: Iterable[Any]) -> Point:
         """A copy in which just these stretches are wrong; those that touch become one. Raises UserError."""
         merged: list[tuple[int, int]] = []
         for first, last in sorted(self._stretch(stretch) for stretch in stretches):
@@ -344,7 +344,7 @@ class Point:
             raise UserError(f"a wrong stretch needs a first and a last frame of 0 to {len(self.track) - 1}")
         return frames[0], frames[1]
 
-    def with_track_of(self, other: "Point | None") -> "Point":
+    def with_track_of(self, other: Point | None) -> Point:
         """The point with the track of ``other``, if that has the same anchors."""
         if other is None or other.anchors != self.anchors or other.origin is not self.origin:
             return self

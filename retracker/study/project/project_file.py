@@ -180,7 +180,7 @@ class Project:
             self.settings = dict(self.about["settings"])
             json.dumps(self.settings, ensure_ascii=False, allow_nan=False).encode()  # as the page gets them
 
-    def videos(self) -> list["Project"]:
+    def videos(self) -> list[Project]:
         """A reader for each video."""
         readers = []
         with self._reading():

@@ -41,7 +41,7 @@ def update_result(path: Path) -> None:
         study.update(Path(video), name)
 
 
-def study_at(out: Path) -> "SavedStudy | None":
+def study_at(out: Path) -> SavedStudy | None:
     """Find the study whose results are in this folder. Raises ValueError if its project is damaged."""
     out = Path(os.path.abspath(out))
     project = out.parent / (PROJECT if out.name == TRACKS else out.name.removesuffix(f"_{TRACKS}") + SUFFIX)

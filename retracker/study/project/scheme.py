@@ -27,7 +27,7 @@ class Scheme:
     look_alike: bool = False  # labels do not say which animal is which
 
     @staticmethod
-    def of(roles: Iterable[Role], edges: Edges) -> "Scheme":
+    def of(roles: Iterable[Role], edges: Edges) -> Scheme:
         """That of a detector's or a file's points. Raises UserError if the app cannot take their names."""
         own = [(individual, part) for individual, part in dict.fromkeys(roles) if part]
         names = {
@@ -42,7 +42,7 @@ class Scheme:
         """The name of each point, in the order of labelling."""
         return named_roles(self.animals, self.parts, self.landmarks)
 
-    def updated(self, changes: Mapping[str, Any]) -> "Scheme":
+    def updated(self, changes: Mapping[str, Any]) -> Scheme:
         """A copy with the fields that a request or a file names. Raises UserError for invalid ones."""
         fields = asdict(self) | dict(changes)
         scheme = Scheme(
@@ -63,7 +63,7 @@ class Scheme:
                 edges.setdefault(pair, (ends[0], ends[1]))
         return replace(scheme, edges=tuple(edges.values()))
 
-    def successors(self, later: "Scheme") -> dict[Role, Role]:
+    def successors(self, later: Scheme) -> dict[Role, Role]:
         """What becomes of each point that a later scheme keeps, perhaps under another name."""
         animals = _renamed(self.animals or [""], later.animals or [""])
         parts = self.renamed_parts(later)
@@ -71,7 +71,7 @@ class Scheme:
         kept = later.points
         return {role: successor for role, successor in roles.items() if successor in kept}
 
-    def renamed_parts(self, later: "Scheme") -> dict[str, str]:
+    def renamed_parts(self, later: Scheme) -> dict[str, str]:
         return _renamed(self.parts, later.parts) | _renamed(self.landmarks, later.landmarks)
 
     def _check(self) -> None:

@@ -50,10 +50,10 @@ class Work:
     awaited: tuple[int, ...] = ()  # the keys of the detector's points, if the next job is to apply it
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
 
-    def is_as(self, other: "Work") -> bool:
+    def is_as(self, other: Work) -> bool:
         return self.points is other.points and replace(self, points={}) == replace(other, points={})
 
-    def changed(self, **changes: Any) -> "Work":
+    def changed(self, **changes: Any) -> Work:
         """A copy with other fields; an angle goes with any of its points."""
         work = replace(self, **changes)
         return replace(work, measuring=work.measuring.among(work.points))

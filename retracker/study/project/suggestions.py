@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from itertools import groupby
+from itertools import batched, groupby
 
 import cv2
 import numpy as np
@@ -57,7 +57,7 @@ def _evenly(length: int, count: int) -> list[int]:
 def _thumbnails(clip: SessionClip, frames: Sequence[int]) -> dict[int, Float[np.ndarray, " D"]]:
     size = clip.batch_size(NEAR)
     groups = [list(near) for _, near in groupby(frames, lambda t: t // NEAR)]
-    batches = [group[start : start + size] for group in groups for start in range(0, len(group), size)]
+    batches = [batch for group in groups for batch in batched(group, size, strict=False)]
     thumbnails = {}
     for batch in reversed(batches):  # a video that cannot be sought is then decoded only once
         with suppress(ValueError):  # it may end earlier than it declares

@@ -39,7 +39,7 @@ class Edges:
     gradient: Complex[np.ndarray, " N"]  # of the brightness at the start
     end: Complex[np.ndarray, " N"]  # NaN: not found
 
-    def __getitem__(self, chosen: np.ndarray) -> "Edges":
+    def __getitem__(self, chosen: np.ndarray) -> Edges:
         return Edges(start=self.start[chosen], gradient=self.gradient[chosen], end=self.end[chosen])
 
     @property

@@ -32,7 +32,7 @@ class Measuring:
     camera: Camera | None = None  # whose setup this video shares
 
     @staticmethod
-    def stored(about: Mapping[str, Any], keys: Collection[int]) -> "Measuring":
+    def stored(about: Mapping[str, Any], keys: Collection[int]) -> Measuring:
         """Read what a project holds. Raises UserError, or for a damaged camera one of ``UNREADABLE``."""
         zones = list(map(with_crossing_allowed, about.get("zones", ())))
         camera = Camera.from_json(about["camera"]) if about.get("camera") else None
@@ -42,7 +42,7 @@ class Measuring:
         shapes = {"zones": list(map(zone_json, self.zones)), "arena": self.arena and zone_json(self.arena)}
         return asdict(self) | shapes | {"camera": self.camera and self.camera.to_json()}
 
-    def updated(self, changes: Mapping[str, Any], keys: Collection[int]) -> "Measuring":
+    def updated(self, changes: Mapping[str, Any], keys: Collection[int]) -> Measuring:
         """A copy with the fields of a request, but for the camera. Raises UserError for an invalid one.
 
         ``keys`` are those of the points that there are.
@@ -69,7 +69,7 @@ class Measuring:
             expected = "axes with origin, tilt and flip_y, angles as lists of ids, and a trial or a rest"
             raise UserError(f"expected {expected} with start_s, duration_s or speed") from error
 
-    def among(self, keys: Collection[int]) -> "Measuring":
+    def among(self, keys: Collection[int]) -> Measuring:
         """A copy without the angles, the distances and the axes that have lost a point."""
         angles = tuple(angle for angle in self.angles if set(angle).issubset(keys))
         distances = tuple(pair for pair in self.distances if set(pair).issubset(keys))

@@ -6,15 +6,13 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from math import degrees
 from operator import index
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
 from retracker.media.units import Axes
 
 MAX_ZOOM = 1000
-
-Places = TypeVar("Places", complex, np.ndarray)
 
 
 @dataclass(frozen=True)
@@ -25,7 +23,7 @@ class Placement:
     shift: complex = 0
 
     @staticmethod
-    def from_json(numbers: Sequence[float]) -> "Placement":
+    def from_json(numbers: Sequence[float]) -> Placement:
         """Read the factor and the shift, each as two numbers. Raises ValueError or TypeError."""
         real, imag, x, y = numbers
         factor, shift = complex(real, imag), complex(x, y)
@@ -36,7 +34,7 @@ class Placement:
     def to_json(self) -> list[float]:
         return [self.factor.real, self.factor.imag, self.shift.real, self.shift.imag]
 
-    def __call__(self, places: Places) -> Places:
+    def __call__[Places: (complex, np.ndarray)](self, places: Places) -> Places:
         return self.factor * places + self.shift
 
     @property
@@ -60,10 +58,10 @@ class Placement:
             axes, origin=self.of_position(axes.origin, pixel_aspect), tilt=axes.tilt + self.turn_deg
         )
 
-    def after(self, first: "Placement") -> "Placement":
+    def after(self, first: Placement) -> Placement:
         return Placement(self.factor * first.factor, self(first.shift))
 
-    def inverse(self) -> "Placement":
+    def inverse(self) -> Placement:
         return Placement(1 / self.factor, -self.shift / self.factor)
 
 
@@ -92,7 +90,7 @@ class Camera:
     dragged: Placement = UNMOVED  # from there, by the user
 
     @staticmethod
-    def from_json(about: Mapping[str, Any]) -> "Camera":
+    def from_json(about: Mapping[str, Any]) -> Camera:
         return Camera(
             key=str(about["key"]),
             picture=str(about["picture"]),
@@ -119,6 +117,6 @@ class Camera:
         """Whether it is to be matched. The user has put a dragged setup in its place already."""
         return self.follows and self.placing is Placing.WAITING and not self.is_dragged
 
-    def unplaced(self, height: int) -> "Camera":
+    def unplaced(self, height: int) -> Camera:
         """Put the setup into a video as if only the height of its frames differed from the picture's."""
         return replace(self, placing=Placing.WAITING, found=Placement(height / self.height), dragged=UNMOVED)

@@ -146,7 +146,7 @@ def _number(value: Any) -> float:
     numerator, slash, denominator = _text(value).partition("/")
     try:
         return float(numerator) / (float(denominator) if slash else 1)
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         raise ValueError(f"expected a number such as 2.5, without a unit, got {value!r:.40}") from None
 
 

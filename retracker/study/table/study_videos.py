@@ -54,20 +54,20 @@ class StudyVideo(NamedTuple):
             return self.analysis.tracks(self.path if has_video else None, min_confidence)
         return read_tracks(self.result)
 
-    def with_analysis(self, analysis: Analysis | None) -> "StudyVideo":
+    def with_analysis(self, analysis: Analysis | None) -> StudyVideo:
         """Give it another program's result, unless that would hide a failure of the user's own work."""
         if analysis is None or (self.failure and self.about.get("points")):
             return self
         return self._replace(result=analysis.file, is_finished=True, failure="", analysis=analysis)
 
     @staticmethod
-    def without_result(name: str, path: Path, failure: str = "") -> "StudyVideo":
+    def without_result(name: str, path: Path, failure: str = "") -> StudyVideo:
         return StudyVideo(name, path, None, is_finished=False, failure=failure, about={})
 
     @staticmethod
     def of(
         name: str, path: Path, about: About | None, summary: Summary, results: Results, failure: str
-    ) -> "StudyVideo":
+    ) -> StudyVideo:
         result = results.of(path)
         if failure or result is None or were_removed(about, result):
             cause = failure or results.failure_of(path)

@@ -43,7 +43,7 @@ class VideoSetup(NamedTuple):
     measuring: Measuring = Measuring()
 
     @staticmethod
-    def stored(about: Mapping[str, Any]) -> "VideoSetup":
+    def stored(about: Mapping[str, Any]) -> VideoSetup:
         keys = [point["id"] for point in about.get("points", ())]
         ruler = Ruler.of(**about["ruler"]) if about.get("ruler") else None
         return VideoSetup(ruler, Measuring.stored(about.get("measuring", {}), keys))
@@ -57,10 +57,10 @@ class VideoSetup(NamedTuple):
         """Those of its choices that other videos can have, too."""
         return {field: getattr(self.measuring, field) for field in OF_A_CAMERA}
 
-    def with_camera(self, camera: Camera | None) -> "VideoSetup":
+    def with_camera(self, camera: Camera | None) -> VideoSetup:
         return self._replace(measuring=replace(self.measuring, camera=camera))
 
-    def moved_to(self, camera: Camera, pixel_aspect: float) -> "VideoSetup":
+    def moved_to(self, camera: Camera, pixel_aspect: float) -> VideoSetup:
         """Give it the place that it has in another video of its camera."""
         assert self.camera is not None
         if camera.placement == self.camera.placement:
@@ -68,7 +68,7 @@ class VideoSetup(NamedTuple):
         change = camera.placement.after(self.camera.placement.inverse())
         return self.moved_by(change, pixel_aspect).with_camera(camera)
 
-    def moved_by(self, change: Placement, pixel_aspect: float) -> "VideoSetup":
+    def moved_by(self, change: Placement, pixel_aspect: float) -> VideoSetup:
         """Raises ValueError if that leaves nothing of the ruler."""
         moved = placed_setup(Setup(**self.shared), change, pixel_aspect)
         measuring = replace(self.measuring, axes=moved.axes, zones=tuple(moved.zones), arena=moved.arena)
@@ -79,7 +79,7 @@ class VideoSetup(NamedTuple):
 
     def placed(
         self, video: Path, others: Iterable[CameraVideo], placer: Placer, pixel_aspect: float
-    ) -> "VideoSetup":
+    ) -> VideoSetup:
         """Find its place, if it waits for that. It waits on without a video to compare it with.
 
         Raises ValueError or OSError if a video cannot be read.

@@ -46,7 +46,7 @@ class Polygon:
     def outline(self) -> Sequence[Sequence[float | int]]:
         return self.corners
 
-    def placed(self, placement: Placement, pixel_aspect: float) -> "Polygon":
+    def placed(self, placement: Placement, pixel_aspect: float) -> Polygon:
         return replace(self, corners=[placement.of_position(xy, pixel_aspect) for xy in self.corners])
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
@@ -89,7 +89,7 @@ class Circle:
         x, y = self.centre
         return [(x - self.radius, y), (x, y - self.radius), (x + self.radius, y), (x, y + self.radius)]
 
-    def placed(self, placement: Placement, pixel_aspect: float) -> "Circle":
+    def placed(self, placement: Placement, pixel_aspect: float) -> Circle:
         return Circle(
             self.name, placement.of_position(self.centre, pixel_aspect), self.radius * placement.zoom
         )

@@ -176,7 +176,7 @@ def _tracks_of(
         confidence=CONFIDENCE * torch.from_numpy(visible),
         size=(info.height, info.width) if info else size,
         fps=info.capture_fps if info else None,
-        names=tuple(map(point_name, individuals, parts)) if are_several(individuals) else parts,
+        names=tuple(map(point_name, individuals, parts, strict=True)) if are_several(individuals) else parts,
         individuals=individuals,
         parts=parts,
     )

@@ -47,7 +47,7 @@ class Ruler(NamedTuple):
     unit: str
 
     @staticmethod
-    def of(start: Sequence[float], end: Sequence[float], length: float, unit: str) -> "Ruler":
+    def of(start: Sequence[float], end: Sequence[float], length: float, unit: str) -> Ruler:
         """Read a stored one, which placing may have moved out of the frame. Raises ValueError."""
         (x0, y0), (x1, y1) = start, end
         ruler = Ruler((float(x0), float(y0)), (float(x1), float(y1)), float(length), str(unit))

@@ -6,13 +6,11 @@ from collections.abc import Callable, Hashable, Iterable, Mapping
 from contextlib import suppress
 from operator import attrgetter
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from retracker.media.files import sample_of
 from retracker.media.series import natural_order
 from retracker.media.video import has_packets_of_one_size
-
-Key = TypeVar("Key")
 
 
 class KnownVideo(NamedTuple):
@@ -22,7 +20,7 @@ class KnownVideo(NamedTuple):
     num_bytes: int | None = None  # None: it is no file, or the result is too old to say
     sample: str = ""  # results of release 0.7.0 and downloads have only the size
 
-    def contradicts(self, other: "KnownVideo") -> bool:
+    def contradicts(self, other: KnownVideo) -> bool:
         pairs = (self.num_bytes, other.num_bytes), (self.sample, other.sample)
         return any(own and theirs and own != theirs for own, theirs in pairs)
 
@@ -34,7 +32,7 @@ class KnownVideo(NamedTuple):
         return self.has_other_size(file) or (bool(self.sample) and _sample_of(file) not in ("", self.sample))
 
 
-def moved_videos(known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -> dict[Key, Path]:
+def moved_videos[Key](known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -> dict[Key, Path]:
     """Find, among some videos, the known ones that have left their places.
 
     A video that is still at its place keeps what is known of it, so a copy gets nothing. Each video is
@@ -100,7 +98,7 @@ def _contents_and_name(video: KnownVideo) -> tuple:
     return *_contents(video), Path(video.place).name
 
 
-def _grouped(items: Iterable[Key], traits: Callable[[Key], Hashable]) -> dict[Hashable, list[Key]]:
+def _grouped[Key](items: Iterable[Key], traits: Callable[[Key], Hashable]) -> dict[Hashable, list[Key]]:
     groups = defaultdict(list)
     for item in items:
         groups[traits(item)].append(item)

@@ -97,7 +97,7 @@ def _is_still(name: str) -> bool | None:
         if is_tiff(Path(name)) and ".ome." not in name.lower():  # OME's may count the frames of other files
             return len(TiffPages(Path(name))) == 1
         return count_pages(Path(name)) == 1
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return None
 
 

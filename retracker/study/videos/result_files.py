@@ -65,7 +65,7 @@ class Contents:
     def frames(self) -> range:
         return range(self.start, self.start + self.num_frames * self.stride, self.stride)
 
-    def covers(self, earlier: "Contents") -> bool:
+    def covers(self, earlier: Contents) -> bool:
         """Whether this is at least as complete."""
         samples = [*earlier.frames[:2], earlier.frames[-1]]
         return (
@@ -249,7 +249,7 @@ class ResultFiles:
                 say(f"kept the earlier {self.path(kind).name} as {self.path(kind, name)}")
         return errors
 
-    def take_over(self, other: "ResultFiles", kinds: Collection[str]) -> None:
+    def take_over(self, other: ResultFiles, kinds: Collection[str]) -> None:
         """Make some files of another name those of this name and video. Raises OSError if that fails."""
         self.written |= other.written
         self.tracked_as = other.tracked_as

@@ -45,7 +45,7 @@ class Result(NamedTuple):
     tracked_as: str  # what its run calls the video; empty if it has no record
 
     @staticmethod
-    def among(files: ResultFiles) -> "Result | None":
+    def among(files: ResultFiles) -> Result | None:
         """Read the .npz of a name. One without a record counts if it says which video it is of."""
         path = files.path("npz")
         written = files.written.get("npz")

@@ -22,7 +22,7 @@ FIRST_BLOCK = 2**32  # of the data stream that parts read: no training of a netw
 class Part(Protocol):
     """What a file of ``configs/part`` builds."""
 
-    def __call__(self, net: ReTracker, fitting: "Fitting") -> ReTracker: ...
+    def __call__(self, net: ReTracker, fitting: Fitting) -> ReTracker: ...
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -50,7 +50,7 @@ class Gain:
     error: float
 
     @classmethod
-    def of(cls, differences: Float[Tensor, " C"]) -> "Gain":
+    def of(cls, differences: Float[Tensor, " C"]) -> Gain:
         """Clips without a score do not count."""
         known = differences[differences.isfinite()]
         error = float(known.std()) / sqrt(len(known)) if len(known) > 1 else inf

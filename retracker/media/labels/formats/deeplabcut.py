@@ -245,7 +245,7 @@ def _is_edited_table(file: Path) -> bool:
         return file.suffix.lower() in (".xls", ".xlsx", ".ods", ".numbers")
     try:
         return open_sheet(file, table_reader) is not None
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
 
 
@@ -284,7 +284,7 @@ def _differs_from_hdf(table: Path, images: list[list[Label]]) -> bool:
         return False
     try:
         other = _positions(read_table(hdf).labels)
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
     own = _positions(label for labels in images for label in labels)
     return own.keys() != other.keys() or any(dist(own[cell], other[cell]) > ROUNDED_PX for cell in own)
@@ -329,7 +329,7 @@ def _has_crops(table: Path) -> bool:
         return False
     try:
         images = {label.image for label in read_table(table).labels}
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
     return bool(images) and all(RANDOM_CROP.fullmatch(stem_of(image)) for image in images)
 
