@@ -68,6 +68,16 @@ def die_with_parent(number: signal.Signals | None = None) -> None:
         ctypes.CDLL(None).prctl(pr_set_pdeathsig, number or signal.SIGKILL)
 
 
+def worker_start_method() -> str:
+    """How data workers start: as forks on Linux, although Python's own default there is a fork server.
+
+    A fork shares the imported modules and the datasets' indices with its parent, and needs nothing pickled,
+    so a dataset may be defined in a script or a notebook. A fork server would also come between a worker and
+    the process that it must die with. On other systems a fork is unsafe, or missing.
+    """
+    return "fork" if sys.platform == "linux" else "spawn"
+
+
 def num_cores() -> int:
     """The number of cores that this process may use."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

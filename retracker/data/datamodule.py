@@ -31,7 +31,7 @@ from retracker.data.stream import (
     Window,
     as_source,
 )
-from retracker.host import DataFault, die_with_parent
+from retracker.host import DataFault, die_with_parent, worker_start_method
 from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, stack
 
 GRACE_S = 120  # the longest that a cluster waits between SIGTERM and SIGKILL
@@ -89,6 +89,7 @@ class StreamModule(pl.LightningDataModule):
             batch_size=batch_size,
             num_workers=self.num_workers,
             persistent_workers=self.num_workers > 0,
+            multiprocessing_context=worker_start_method() if self.num_workers else None,
             collate_fn=self.collate,
             worker_init_fn=init_worker,
             pin_memory=torch.cuda.is_available(),
