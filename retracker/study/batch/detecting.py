@@ -2,8 +2,9 @@
 
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from torch import nn
 
@@ -106,7 +107,8 @@ def without_unused(args: TrackOptions) -> TrackOptions:
     if unused:
         options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
         shell.say(f"{options}: without effect on a detector, which finds its points itself")
-    return TrackOptions(**vars(args) | dict.fromkeys(unused))
+    dropped: dict[str, Any] = dict.fromkeys(unused)
+    return replace(args, **dropped)
 
 
 class DetectorFacts(NamedTuple):

@@ -370,9 +370,6 @@ class Point:
             yield Segment(self.key, tuple(anchor for anchor in self.anchors if anchor.t in frames), frames)
 
 
-born, corrected = Point.create, Point.corrected  # as scripts of version 0.1 call them
-
-
 def track_json(track: Shaped[np.ndarray, " L"]) -> dict[str, Any]:
     """Entries of ``TRACK`` for the page, rounded for display."""
     return {

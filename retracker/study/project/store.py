@@ -39,7 +39,8 @@ class Store:
         with session.lock:
             if session.is_stored:  # it was only being loaded
                 return
-            about = describe(session) | {"result": session.result, "detected": share_detected(session.work)}
+            about = describe(session)
+            about |= {"result": session.result, "detected": share_detected(session.work)}
             try:
                 self._write_tracks(session)
             finally:

@@ -107,7 +107,8 @@ class VideoSetup(NamedTuple):
         axes = self.measuring.axes
         if axes is not None and isinstance(axes.origin, int):
             axes = replace(axes, origin=names[axes.origin])
-        return Setup(**self.shared | {"scale": scale, "axes": axes})
+        settings: dict[str, Any] = self.shared | {"scale": scale, "axes": axes}
+        return Setup(**settings)
 
 
 def _anchors(camera: Camera, videos: Iterable[CameraVideo]) -> Iterator[tuple[Path, Placement]]:
