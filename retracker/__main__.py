@@ -7,7 +7,7 @@ import importlib
 import os
 import sys
 from argparse import Namespace
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from types import ModuleType
 from typing import Any
 
@@ -100,15 +100,6 @@ def with_wildcards_expanded(arguments: Namespace) -> Namespace:
         if name in FILE_LISTS and isinstance(paths, list)
     }
     return Namespace(**vars(arguments) | expanded)
-
-
-def alias(*command: str) -> Callable[..., int]:
-    """The ``main(argv=None)`` of a script that stands for a command, such as ``data prepare movi``."""
-
-    def script_main(argv: Sequence[str] | None = None) -> int:
-        return main([*command, *(sys.argv[1:] if argv is None else argv)])
-
-    return script_main
 
 
 if __name__ == "__main__":

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 import torch
-from convert_checkpoint import main as convert
 from safetensors.torch import save_file
 
 import retracker
 from retracker import checkpoint
+from retracker.__main__ import main
 from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.protocol import Tracked
 from retracker.benchmarks.tracking import queries_txy, score_clip
@@ -52,8 +52,8 @@ def test_a_net_comes_back_with_its_configuration_if_it_is_whole(lightning, net, 
 
 def test_half_files_are_half_as_big_and_come_back_as_float32(tmp_path):
     whole, back, half = (tmp_path / name for name in ("whole.safetensors", "back.ckpt", "half.safetensors"))
-    assert convert(["tiny", str(whole)]) == convert([str(whole), str(back)]) == 0
-    assert convert([str(back), str(half), "--half"]) == 0
+    for words in (["tiny", whole], [whole, back], [back, half, "--half"]):
+        assert main(["weights", "convert", *map(str, words)]) == 0
     tiny, net = load("tiny"), load(half)
     assert_same(load(back), tiny)
     assert half.stat().st_size < 0.6 * whole.stat().st_size < 16 * 2**20

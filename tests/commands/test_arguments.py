@@ -1,6 +1,5 @@
 """Help and typos are answered before anything heavy is loaded."""
 
-import importlib
 import re
 import subprocess
 import sys
@@ -75,24 +74,11 @@ def test_every_command_has_help(command, capsys):
     assert main([]) == 0 and command in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    ("script", "command", "name"),
-    [
-        ("export", "export", "FrameStep"),
-        ("compare_results", "compare", "paired_bootstrap"),
-        ("self_train", "self-train", "teachers_of"),
-        ("convert_movi", "data prepare movi", "Scene"),
-        ("index_megadepth", "data prepare megadepth", "read_colmap"),
-        ("make_yfcc1500", "data prepare yfcc1500", "packed"),
-    ],
-)
-def test_a_script_is_its_command_and_keeps_its_names(script, command, name, capsys, monkeypatch):
-    module = importlib.import_module(script)
-    monkeypatch.setattr(sys, "argv", [f"tools/{script}.py", "--help"])
+@pytest.mark.parametrize("command", ["data prepare movi", "data prepare megadepth", "data prepare yfcc1500"])
+def test_every_preparation_has_help(command, capsys):
     with pytest.raises(SystemExit, match="0"):
-        module.main()
+        main([*command.split(), "--help"])
     assert capsys.readouterr().out.startswith(f"usage: retracker {command} ")
-    assert callable(getattr(module, name))
 
 
 def test_help_of_train_and_eval_names_all_groups_their_choices_and_keys(capsys):

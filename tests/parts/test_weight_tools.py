@@ -1,21 +1,16 @@
-"""Tools that make weights from weights: distilling, pruning, interpolating, and fitting thresholds."""
+"""Commands that make weights from weights: distilling, pruning, interpolating, and fitting thresholds."""
 
 from itertools import repeat
 from pathlib import Path
 from unittest.mock import DEFAULT, Mock
 
-import convert_checkpoint
-import distil
-import fit_thresholds
-import interpolate_weights
 import numpy as np
-import prune_channels
 import pytest
 import torch
-import train_verifier
 from skimage import data
 
 from retracker import OnlineTracker
+from retracker.__main__ import main
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.commands import part_options
 from retracker.configuration import compose_config, to_dict
@@ -33,36 +28,40 @@ PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
 OUT = "out.safetensors"
 
 
+def run_weights(action, words):
+    return main(["weights", action, *words])
+
+
 @pytest.fixture(autouse=True)
 def in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("tool", "words", "message"),
+    ("action", "words", "message"),
     [
-        (convert_checkpoint, f"none.ckpt {OUT}", "none.ckpt"),
-        (convert_checkpoint, "tiny out.bin", ""),
-        (convert_checkpoint, "tiny out.ckpt --half", ""),
-        (distil, f"tiny {OUT} --visible-threshold 2", "--visible-threshold"),
-        (distil, f"tiny-v1 {OUT} --channels 0", "--channels"),
-        (distil, "tiny-v1 out.ckpt", ""),
-        (distil, f"tiny {OUT} --films .", "holds no video"),
-        (distil, f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
-        (prune_channels, f"tiny-v1 {OUT}", "separate_fine"),
-        (prune_channels, f"tiny {OUT} --channels 65 8", "--channels"),
-        (interpolate_weights, f"tiny tiny {OUT} --share 2", ""),
-        (fit_thresholds, "tiny --clips 1", ""),
-        (fit_thresholds, "tiny --most-enlarged 0.5 --write a", ""),
-        (fit_thresholds, "tiny --most-enlarged 1.25", ""),
-        (fit_thresholds, "tiny --half", ""),
-        (fit_thresholds, "tiny --write out.ckpt", ".safetensors"),
-        (train_verifier, f"tiny {OUT} --clips 0", "--clips"),
-        (interpolate_weights, f"tiny-v1 tiny {OUT}", "not those of the tuned net"),
+        ("convert", f"none.ckpt {OUT}", "none.ckpt"),
+        ("convert", "tiny out.bin", ""),
+        ("convert", "tiny out.ckpt --half", ""),
+        ("distil", f"tiny {OUT} --visible-threshold 2", "--visible-threshold"),
+        ("distil", f"tiny-v1 {OUT} --channels 0", "--channels"),
+        ("distil", "tiny-v1 out.ckpt", ""),
+        ("distil", f"tiny {OUT} --films .", "holds no video"),
+        ("distil", f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
+        ("prune", f"tiny-v1 {OUT}", "separate_fine"),
+        ("prune", f"tiny {OUT} --channels 65 8", "--channels"),
+        ("interpolate", f"tiny tiny {OUT} --share 2", ""),
+        ("calibrate", "tiny --clips 1", ""),
+        ("calibrate", "tiny --most-enlarged 0.5 --write a", ""),
+        ("calibrate", "tiny --most-enlarged 1.25", ""),
+        ("calibrate", "tiny --half", ""),
+        ("calibrate", "tiny --write out.ckpt", ".safetensors"),
+        ("verifier", f"tiny {OUT} --clips 0", "--clips"),
+        ("interpolate", f"tiny-v1 tiny {OUT}", "not those of the tuned net"),
     ],
 )
-def test_a_mistake_is_one_line_and_exit_code_2_and_writes_nothing(tool, words, message, tmp_path, capsys):
-    assert tool.main(words.split()) == 2 and not list(tmp_path.iterdir())
+def test_a_mistake_is_one_line_and_exit_code_2_and_writes_nothing(action, words, message, tmp_path, capsys):
+    assert run_weights(action, words.split()) == 2 and not list(tmp_path.iterdir())
     [line] = capsys.readouterr().err.splitlines()
     assert message in line
 
@@ -88,9 +87,8 @@ def clip(monkeypatch):
 def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_from_the_file():
     old, distances = load("tiny-v1"), []
     for steps in ("1", "8"):
-        assert (
-            distil.main(f"tiny-v1 {OUT} --channels 24 --backbone-steps {steps} --steps 1 --lr 0".split()) == 0
-        )
+        words = f"tiny-v1 {OUT} --channels 24 --backbone-steps {steps} --steps 1 --lr 0".split()
+        assert run_weights("distil", words) == 0
         distances.append(
             torch.stack([(a - b).norm() for a, b in zip(maps(load(OUT)), maps(old), strict=True)])
         )
@@ -107,7 +105,7 @@ def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_f
 def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape_from_the_file(clip):
     losses = []
     for lr in ("0", "2e-5"):
-        assert distil.main(f"tiny-v3 {OUT} --backbone-steps 0 --steps 2 --lr {lr}".split()) == 0
+        assert run_weights("distil", f"tiny-v3 {OUT} --backbone-steps 0 --steps 2 --lr {lr}".split()) == 0
         losses += distil_losses.clip_losses(load(OUT), load("tiny-v3"), clip, 64)
     assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v3"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
@@ -123,7 +121,7 @@ def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
     monkeypatch.setitem(part_options.PARTS, "distil", lambda args: [*options(args), often])
     monkeypatch.setattr(distil_losses, "WORKING_SIZES", [64])
     words = f"tiny {OUT} --steps 3 --visible-threshold 0.3".split()
-    assert distil.main(words) == 0
+    assert run_weights("distil", words) == 0
     expected = load(OUT).state_dict()
     Path(OUT).unlink()
     with monkeypatch.context() as patch:
@@ -132,11 +130,11 @@ def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
             "clip_losses",
             Mock(wraps=distil_losses.clip_losses, side_effect=[DEFAULT] * 2 + [KeyboardInterrupt]),
         )
-        assert distil.main(words) == INTERRUPTED
-    assert distil.main([*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
+        assert run_weights("distil", words) == INTERRUPTED
+    assert run_weights("distil", [*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
     steps = Mock(wraps=distil_losses.clip_losses)
     monkeypatch.setattr(distil_losses, "clip_losses", steps)
-    assert distil.main(words) == 0 and steps.call_count == 1
+    assert run_weights("distil", words) == 0 and steps.call_count == 1
     torch.testing.assert_close(load(OUT).state_dict(), expected, atol=0, rtol=0)
     assert load(OUT).visible_threshold == 0.3 and not Path("out.run/unfinished").exists()
 
@@ -161,7 +159,7 @@ def test_a_strip_whose_axes_are_scaled_unequally_keeps_the_working_size():
 def test_pruning_keeps_correlations_and_training_takes_the_channels_from_the_file(dropped, error):
     old = load("tiny")
     channels = [count - dropped for count in old.backbone.channels[1:]]
-    assert prune_channels.main(["tiny", OUT, "--images", "3", "--channels", *map(str, channels)]) == 0
+    assert run_weights("prune", ["tiny", OUT, "--images", "3", "--channels", *map(str, channels)]) == 0
     new = build_module(compose_config("train", [f"ckpt={OUT}"]), fresh=True).net.eval()
     assert list(new.backbone.channels[1:]) == channels
     for a, b in zip(maps(new), maps(old), strict=True):
@@ -176,7 +174,7 @@ def test_interpolation_moves_pretrained_weights_less_and_leaves_out_the_first_ve
     if not with_verifier:
         net.verifier, net.config["verifier"] = None, None
     save_safetensors(net, net.config, "tuned.safetensors")
-    assert interpolate_weights.main(["tiny", "tuned.safetensors", OUT]) == 0
+    assert run_weights("interpolate", ["tiny", "tuned.safetensors", OUT]) == 0
     between = load(OUT)
     assert with_verifier or between.verifier is None
     for name, weight in between.named_parameters():
@@ -203,5 +201,5 @@ def test_calibration_changes_confidence_and_nothing_else():
 def test_thresholds_of_a_booster_are_refused_in_a_sentence(capsys):
     config = to_dict(compose_config("train", ["+experiment=booster"]).model)
     save_safetensors(build_net(config), config, OUT)
-    assert fit_thresholds.main([OUT]) == 2
+    assert run_weights("calibrate", [OUT]) == 2
     assert "expected a net that follows points, which a FeatureBooster does not" in capsys.readouterr().err

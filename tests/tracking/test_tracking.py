@@ -298,7 +298,7 @@ def test_the_working_size_is_the_snapshots_even_if_the_net_would_choose_another(
     tracker = started(model)
     tracker.step(sample.video[0])
     kept, expected = tracker.snapshot(), tracker.step(sample.video[1])
-    model.most_enlarged = 1.25  # as after tools/fit_thresholds.py: the weights are the same
+    model.most_enlarged = 1.25  # as after retracker weights calibrate: the weights are the same
     tracker.restore(kept)
     assert same(tracker.step(sample.video[1]), expected)
     del kept["small"], kept["previous"]  # as in early ones: the net chooses
