@@ -5,7 +5,6 @@ import math
 import numpy as np
 import pytest
 import torch
-from calibration import write_reliability
 
 from retracker.metrics import tracks as metrics
 from retracker.metrics.tracks import median_trajectory_error, reliability, share_within, survival
@@ -75,7 +74,7 @@ def test_redetection_is_scored_by_hand(visible, said, distance, expected):
     assert {n: scores[f"redetection_{n}"] for n in expected} == pytest.approx(expected, nan_ok=True)
 
 
-def test_calibration_by_hand_and_the_same_diagram_of_the_same_numbers(tmp_path):
+def test_calibration_by_hand():
     confidence, truth = torch.tensor([0.1, 0.1, 0.9, 0.9, 1.0]), torch.tensor([0, 1, 1, 1, 0]).bool()
     bins = reliability(confidence, truth, 2)
     assert bins.count.tolist() == [2, 3] and bins.error == pytest.approx((2 * 0.4 + 2.8 - 2) / 5)
@@ -84,8 +83,6 @@ def test_calibration_by_hand_and_the_same_diagram_of_the_same_numbers(tmp_path):
     assert metrics.brier(confidence, truth) == pytest.approx((0.01 + 0.81 + 0.01 + 0.01 + 1) / 5)
     with pytest.raises(ValueError, match="at least one answer"):
         reliability(confidence[:0], truth[:0], 10)
-    files = [write_reliability(tmp_path / name, "made", bins, {"easy": bins}) for name in ("a.png", "b.png")]
-    assert files[0].read_bytes() == files[1].read_bytes()
 
 
 def test_a_clip_with_gaps_is_scored_where_it_has_labels():

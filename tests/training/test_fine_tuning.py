@@ -171,7 +171,7 @@ def test_two_ranks_share_the_clips_and_both_know_the_mean(clips, tmp_path):
 @pytest.mark.parametrize(
     ("experiment", "monitor"),
     [
-        *((name, "val/pipeline_AJ") for name in ("fine_tune", "teacher", "tiny_sprites", "tiny_release")),
+        *((name, "val/pipeline_AJ") for name in ("fine_tune", "teacher", "tiny_sprites")),
         *((name, "val/AJ") for name in ("tracking", "joint", "self_training")),
     ],
 )

@@ -1,4 +1,4 @@
-"""The tools beside training: fault drill, study, memory, summary, and how many steps fit in a time."""
+"""The tools beside training: fault drill, memory, a run's history, and how many steps fit in a time."""
 
 import json
 import os
@@ -9,9 +9,7 @@ from pathlib import Path
 
 import fault_drill
 import pytest
-import run_summary
 import steps_in
-import study
 import torch
 import training_endurance
 from small_training import SMALL_NET
@@ -28,10 +26,8 @@ TOOLS = Path(__file__).parents[2] / "tools"
 @pytest.mark.parametrize(
     ("main", "words", "message"),
     [
-        (run_summary.main, ["{folder}"], "run.json"),
         (training_endurance.main, ["--read", "{folder}"], "at least 4 times"),
         (steps_in.main, ["0", "tracking"], "positive number"),
-        (study.main, ["--only", "everything"], "unknown"),
     ],
 )
 def test_a_mistake_is_one_line_and_exit_code_2(tmp_path, capsys, main, words, message):
@@ -115,41 +111,13 @@ def test_a_release_refuses_what_is_neither_minutes_nor_an_override(tmp_path):
     assert not (tmp_path / "out").exists()
 
 
-@pytest.mark.parametrize("recipe", ["tiny_release", "tiny_sprites", "fine_tune", "teacher"])
+@pytest.mark.parametrize("recipe", ["tiny_sprites", "fine_tune", "teacher"])
 def test_a_release_sees_no_photograph_that_matchers_are_measured_on(recipe):
     train = compose_config("train", [f"+experiment={recipe}"]).data.train
     rendered = {name: source for name, source in train.items() if "spare_held_out" in source}
     assert all(source.spare_held_out for source in rendered.values())
     others = {train[name]._target_.rpartition(".")[2] for name in train.keys() - rendered.keys()}
     assert others <= {"SyntheticPosed", "Sprites"}  # which are painted with the other photographs
-
-
-# The study of each part.
-
-
-def test_each_variant_is_a_configuration_of_its_own():
-    found = [compose_config("train", ["+experiment=tracking", *words]) for words in study.VARIANTS.values()]
-    assert len({str((cfg.model, cfg.data, cfg.module.loss, cfg.seed)) for cfg in found}) == len(found)
-
-
-def test_the_study_compares_with_the_network_as_it_is(tmp_path, capsys):
-    assert study.main(["--table", "--out", str(tmp_path)]) == 0
-    assert "'as it is' is missing" in capsys.readouterr().out
-    for name, jaccard in (("as it is", 0.5), ("no memory patches", 0.475)):
-        means = {"average_jaccard": jaccard, "average_pts_within_thresh": 0.6, "occlusion_accuracy": 0.7}
-        groups = dict.fromkeys((*study.GROUPS, "all"), means)
-        results = {"eval": {"contestants": {"ReTracker": {"means": groups}}}}
-        results["transfer"] = {"pairs": {"motorcycle": {"ReTracker": {"delta_avg": 40.0}}}}
-        folder = tmp_path / study.folder_of(name)
-        for part, content in results.items():
-            (folder / part).mkdir(parents=True)
-            (folder / part / "results.json").write_text(json.dumps(content))
-        study.write_scores(folder)
-    assert study.main(["--table", "--only", "as it is", "--steps", "7", "--out", str(tmp_path)]) == 0
-    head, _, base, changed = capsys.readouterr().out.splitlines()
-    assert head == "| 7 steps each | AJ easy | AJ medium | AJ hard | AJ | delta_avg | OA | motorcycle |"
-    assert base == "| as it is | 50.0 | 50.0 | 50.0 | 50.0 | 60.0 | 70.0 | 40.0 |"
-    assert changed == "| no memory patches | -2.5 | -2.5 | -2.5 | -2.5 | +0.0 | +0.0 | +0.0 |"
 
 
 # The drill of faults.
