@@ -90,7 +90,7 @@ def compose_once(command: str, *words: str) -> None:
 @cache
 def sources() -> str:
     """All code that may define an option of a tool or script."""
-    files = [ROOT / "run_a100.sh", *(ROOT / "scripts").iterdir(), *(ROOT / "tools").iterdir()]
+    files = [ROOT / "run_a100.sh", *(ROOT / "scripts").iterdir(), *(ROOT / "tools").rglob("*")]
     files += (ROOT / "retracker").rglob("*.py")
     return "\n".join(
         path.read_text(encoding="utf-8") for path in files if path.suffix in (".py", ".sh", ".slurm")

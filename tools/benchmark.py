@@ -29,10 +29,10 @@ from tempfile import TemporaryDirectory
 import cv2
 import numpy as np
 import torch
+from profilers.step_cost import main as benchmark_training
+from profilers.step_cost import parts_of, watched
 from rich.console import Console
 from rich.table import Table
-from step_cost import main as benchmark_training
-from step_cost import parts_of, watched
 from torch import Tensor, nn
 
 from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade

@@ -3,8 +3,8 @@
 import json
 
 import pytest
+from profilers.step_cost import main
 from small_net import SMALL_MODEL
-from step_cost import main
 
 SMALL = (
     *("+experiment=tracking", "trainer=cpu", "data.batch_size=1", "data.train.synthetic.size=64"),

@@ -11,7 +11,7 @@ import fault_drill
 import pytest
 import steps_in
 import torch
-import training_endurance
+from profilers import training_endurance
 from small_training import SMALL_NET
 from torch.utils.tensorboard.writer import SummaryWriter
 from training_runs import SMALL

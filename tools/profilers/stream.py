@@ -1,4 +1,4 @@
-"""python tools/stream.py [--samples 4000] [--workers 2] [--profile] [hydra overrides]: how fast is the data?
+"""python tools/profilers/stream.py [--samples 4000] [--workers 2] [--profile] [hydra overrides]
 
 Reads clips of the training stream that the overrides describe, and prints their rate and the memory of the
 main process and its workers, which must not grow. --profile reads in one process and lists the slowest

@@ -1,11 +1,11 @@
-"""python tools/training_endurance.py [--steps 2000] [--every 50] [--out FOLDER] [hydra overrides]
+"""python tools/profilers/training_endurance.py [--steps 2000] [--every 50] [--out FOLDER] [hydra overrides]
 
 Checks that memory stays flat in a long training. Runs a real one (small clips, a worker, checkpoints,
 validations with pictures), which logs the resident memory of its main process and of its workers. Then prints
 and plots both, with their growth after the first quarter, in MiB and in MiB per 1,000 steps (a linear fit).
 The memory of workers rises once, at the first validation, whose workers stay.
 
-    python tools/training_endurance.py --read FOLDER    the same for an existing run, finished or not
+    python tools/profilers/training_endurance.py --read FOLDER    the same for any run, finished or not
 """
 
 import sys

@@ -1,6 +1,6 @@
 """How fast data sets are read, and where the time goes, as markdown tables.
 
-python tools/throughput.py kubric=/data/kubric pointodyssey=/data/pointodyssey --workers 2
+python tools/profilers/throughput.py kubric=/data/kubric pointodyssey=/data/pointodyssey --workers 2
 """
 
 import argparse
@@ -21,6 +21,7 @@ from retracker.commands.data import open_data_set
 from retracker.configuration import run_command
 from retracker.data.inspection import DatasetPart, excerpt, parts_of
 from retracker.data.recordings import NoUsablePoints
+from retracker.host import worker_start_method
 from retracker.shell import say
 from retracker.types import VideoSample
 
@@ -80,7 +81,10 @@ def draw_excerpts(name: str, root: str | None, arguments: argparse.Namespace) ->
 
 def rate_row(name: str, parts: Excerpts, workers: int) -> str:
     """Time reading all clips."""
-    clips = iter(DataLoader(parts, batch_size=None, num_workers=workers))
+    start_method = worker_start_method() if workers else None
+    clips = iter(
+        DataLoader(parts, batch_size=None, num_workers=workers, multiprocessing_context=start_method)
+    )
     height, width = next(clips).video.shape[-2:]  # the clock starts when the workers are there
     start = time.perf_counter()
     frames = sum(len(clip.video) for clip in clips)

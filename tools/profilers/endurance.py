@@ -1,4 +1,4 @@
-"""python tools/endurance.py [--frames 5000] [--height 480 --width 640] [--points 200] [--out endurance.png]
+"""python tools/profilers/endurance.py [--frames 5000] [--height 480 --width 640] [--points 200] [--out PNG]
 
 Tracks a stream that does not end: a large picture that the camera pans and turns over, no two frames alike.
 Prints resident memory and the processor time of tracking a frame every 100 frames, at the end how much memory

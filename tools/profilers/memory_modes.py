@@ -1,4 +1,4 @@
-"""python tools/memory_modes.py [--frames 8 16 24] [--size 256] [--set model=small]: trade time for memory.
+"""python tools/profilers/memory_modes.py [--frames 8 16 24] [--size 256] [--set model=small]
 
 Memory and time of one training step (forward, loss, backward) in each mode of activation checkpointing, for
 clips of each length. "kept" is in use between forward and backward, "peak" the most at any time; neither
