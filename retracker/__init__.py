@@ -5,7 +5,6 @@ import os
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from retracker.legacy import moved
 from retracker.sample import SAMPLE_VIDEO as SAMPLE_VIDEO
 
 if TYPE_CHECKING:
@@ -133,9 +132,6 @@ _HOMES = MappingProxyType(
         "warp": "retracker.matching.matcher",
     }
 )
-
-
-moved.install()
 
 
 def __getattr__(name: str) -> object:

@@ -28,6 +28,7 @@ from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf, open_dict
 from omegaconf.errors import OmegaConfBaseException
 
+from retracker.checkpoint.targets import with_current_targets
 from retracker.data.availability import (
     SAMPLERS,
     describe_faults,
@@ -154,7 +155,7 @@ def _compose_checked(name: str, overrides: Sequence[str], *, strict: bool) -> Di
     for word in overrides:
         _check_syntax(name, word)
     try:
-        cfg = _compose(name, overrides)
+        cfg = upgraded(_compose(name, overrides))
     except ConfigCompositionException as error:
         for key in re.findall("Could not override '(.+?)'", str(error)):
             if key in stated_keys(overrides):
@@ -288,6 +289,17 @@ def to_dict(cfg: DictConfig) -> dict:
     found = OmegaConf.to_container(cfg, resolve=True)
     assert isinstance(found, dict)
     return found
+
+
+def upgraded(cfg: DictConfig) -> DictConfig:
+    """A whole configuration, which an earlier release may have saved, with the present paths of classes."""
+    stated = OmegaConf.to_container(cfg)
+    current = with_current_targets(stated)
+    if current == stated:
+        return cfg
+    copy = OmegaConf.create(dict(current))
+    OmegaConf.set_struct(copy, OmegaConf.is_struct(cfg))
+    return copy
 
 
 def quoted(text: str | Path | None) -> str:

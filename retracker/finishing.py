@@ -21,7 +21,7 @@ from torch.utils.data import Subset
 
 from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings, with_settings
-from retracker.configuration import build_data, to_dict
+from retracker.configuration import build_data, to_dict, upgraded
 from retracker.data.datamodule import StreamModule
 from retracker.heartbeat import note_phase
 from retracker.media.files import file_digest, write_text
@@ -43,6 +43,7 @@ STAGE_OF_PART = MappingProxyType({"steerer": "turning", "spotter": "spots", "ver
 
 def finish(cfg: DictConfig, net: ReTracker) -> Path:
     """Make a tracker of a trained network; returns its file. Raises Preempted after a signal in a part."""
+    cfg = upgraded(cfg)
     tracker = Path(cfg.paths.output_dir) / TRACKER
     folder = tracker.parent / PARTS / fingerprint(cfg, net)
     if cfg.resume is None:

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 import retracker
-from retracker.legacy.moved import MOVED, MOVED_NAMES, homes_of
 
 PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
@@ -31,8 +30,8 @@ HEIGHTS = {name: height for height, names in enumerate(BOXES.values()) for name 
 # Tracking, as through torch.hub, works without the libraries of training.
 LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEIGHTS["data"])
 # Files that belong to a higher box than their folder.
-GUESTS = {"legacy/stretch.py": HEIGHTS["tracking"], "data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
-LAZY = {"retracker", "retracker.__main__", "retracker.legacy.moved"}  # they import the others only on demand
+GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
+LAZY = {"retracker", "retracker.__main__"}  # they import the others only on demand
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -119,22 +118,11 @@ def test_the_table_of_a_study_loads_no_front_end():
     assert [name for name in loaded if name.startswith(("retracker.demo", "retracker.commands"))] == []
 
 
-def test_no_file_imports_a_module_by_its_old_path():
-    names = {name for path in FILES for name in imported(path.read_text(encoding="utf-8"))}
-    old = {f"retracker.{path}" for path in MOVED}
-    assert [name for name in names if name in old or name.rpartition(".")[0] in old] == []
-
-
 def modules_behind(name: str, modules: Collection[str]) -> tuple[str, ...]:
-    """The modules that an imported name comes from; an old path or name counts as its present home."""
-    parent, _, last = name.rpartition(".")
-    if home := MOVED_NAMES.get(parent.removeprefix("retracker."), {}).get(last):
-        return (f"retracker.{home}",)
-    for module in (name, parent):
+    """The module that an imported name comes from, if it is one of ``modules``."""
+    for module in (name, name.rpartition(".")[0]):
         if module in modules:
             return (module,)
-        if module.startswith("retracker.") and module.removeprefix("retracker.") in MOVED:
-            return homes_of(module.removeprefix("retracker."))
     return ()
 
 
@@ -165,7 +153,6 @@ def test_no_files_import_each_other_in_a_cycle():
         "import retracker.results",
         "from retracker import results",
         "from retracker.results import TrackResult",
-        "from retracker.types import TrackResult",
         "def save(): importlib.import_module('retracker.results').save()",
     ],
 )

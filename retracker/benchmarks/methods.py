@@ -30,6 +30,7 @@ from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
 from retracker.checkpoint.registers import with_variant_of_pretrained
+from retracker.checkpoint.targets import with_current_targets
 from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
@@ -241,7 +242,8 @@ def choices(group: str) -> list[str]:
 
 def load_method(node: DictConfig) -> NamedMethod:
     """The method that a yaml of configs/tracker or configs/matcher describes."""
-    method, settings = instantiate(to_dict(node), _convert_="all"), to_dict(node.method)
+    config = with_current_targets(to_dict(node))
+    method, settings = instantiate(config, _convert_="all"), config["method"]
     if settings.get("ckpt", UNTRAINED) != UNTRAINED:  # a checkpoint carries its own
         settings = {k: v for k, v in settings.items() if k not in ("model", "pretrained", "seed")}
     return replace(method, settings=_portable(settings))

@@ -98,9 +98,6 @@ class NamedMethod:
     settings: Mapping[str, Any] = field(default_factory=dict)  # what it was built from; stored with results
 
 
-Contestant = NamedMethod  # its name in configurations of ReTracker 0.1
-
-
 @dataclass(frozen=True)
 class Column:
     """One metric of a benchmark as tables show it."""

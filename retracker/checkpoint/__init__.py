@@ -17,7 +17,6 @@ from torch import Tensor, nn
 
 from retracker.checkpoint.building import MODELS, build_net
 from retracker.checkpoint.building import fitted as fitted
-from retracker.checkpoint.comparing import INFERENCE_ONLY as INFERENCE_ONLY
 from retracker.checkpoint.comparing import same_net as same_net
 from retracker.checkpoint.files import clear_unfinished as clear_unfinished
 from retracker.checkpoint.files import committing, verify_hash
@@ -33,9 +32,6 @@ from retracker.checkpoint.pretrained import read_torch as read_torch
 from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import with_settings
 from retracker.defaults import usual_defaults
-from retracker.legacy.checkpoints import DEFAULT_ITERATIONS as DEFAULT_ITERATIONS
-from retracker.legacy.checkpoints import OPTIONAL_LAYERS as OPTIONAL_LAYERS
-from retracker.legacy.checkpoints import with_layers_of as with_layers_of
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
 FORMAT_VERSION = 15  # of .ckpt and .safetensors files; earlier ones do not state theirs

@@ -13,6 +13,7 @@ from torch import nn
 
 from retracker.checkpoint.packages import load_declared, parts_in
 from retracker.checkpoint.pretrained import enumerate_names, load_external_weights
+from retracker.checkpoint.targets import current_target
 from retracker.models.backbones.backbone import Backbone, check_interface
 from retracker.models.backbones.cnn import STOCK_CNNS
 from retracker.models.backbones.dino_layouts import HUB_IDS
@@ -101,7 +102,7 @@ def find_target(target: object, where: str) -> Callable[..., object]:
     """The class or function that a ``_target_`` names; raises ValueError unless it is ours or declared."""
     if not (isinstance(target, str) and target.startswith((MODELS, *STAGES))):
         return load_declared(str(target), where)
-    module_name, _, name = target.rpartition(".")
+    module_name, _, name = current_target(target).rpartition(".")
     try:
         factory = getattr(importlib.import_module(module_name), name, None)
     except ModuleNotFoundError as error:

@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 
 from retracker.checkpoint.building import UNCALIBRATED, fitted, is_tracker
-from retracker.checkpoint.registers import with_variant_of_stored
-from retracker.legacy.checkpoints import (
+from retracker.checkpoint.migrations import (
     with_current_names,
     with_feature_scale_of,
     with_layers_of,
     with_pyramid_of,
 )
+from retracker.checkpoint.registers import with_variant_of_stored
 from retracker.stages.config import (
     SHORTHANDS,
     Overrides,

@@ -20,7 +20,7 @@ from rich.table import Table
 
 from retracker.commands import prepare
 from retracker.commands.arguments import did_you_mean, parse_data
-from retracker.configuration import config_dir, config_files
+from retracker.configuration import config_dir, config_files, upgraded
 from retracker.data.cache_use import cache_uses
 from retracker.data.download.catalogue import Entry, read_catalogue
 from retracker.data.download.faults import AGAIN
@@ -294,6 +294,7 @@ def configure_data_set(name: str, root: str | None, overrides: Sequence[str], *,
     cfg: Any = OmegaConf.load(config_dir() / "train.yaml")
     cfg.paths = OmegaConf.load(config_dir() / "paths" / "default.yaml")
     cfg.opened = OmegaConf.load(config_files("dataset")[name])
+    cfg = upgraded(cfg)
     for key in list(setting_keys(cfg.opened)):
         if key.endswith("inflated_gb") and not rereads:
             OmegaConf.update(cfg.opened, key, 0)

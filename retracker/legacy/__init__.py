@@ -1,1 +1,1 @@
-"""What serves only older files and programs. No new model depends on it."""
+"""The stages for dots and for slowly moving objects, which stored weights use and new models do not."""

@@ -41,8 +41,6 @@ class CoarseMatcher(nn.Module):
     that a transformer's tokens have.
     """
 
-    feature_scale: float | int = 1.0  # also in a matcher that an earlier release pickled
-
     def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
         self,
         channels: int,

@@ -113,8 +113,6 @@ class Past(NamedTuple):
 class RefinerLevel(nn.Module):
     """One feature level: each iteration correlates, attends to the point's past, corrects the estimate."""
 
-    centred = False  # also in a level that version 0.2 pickled
-
     def __init__(  # noqa: PLR0913 -- those of the refiner
         self,
         iterations: int,

@@ -1,14 +1,13 @@
 """``ReTracker``: the network, with the nets and the settings of the stages around it."""
 
 from collections.abc import Mapping
-from copy import copy
+from copy import copy, replace
 from math import inf
 from types import MethodType
 from typing import Any
 
 from torch import nn
 
-from retracker.legacy.attributes import OlderAttributes
 from retracker.legacy.lookout.net import Lookout
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
@@ -24,7 +23,7 @@ from retracker.stages.verifier.net import Verifier
 FITTED_PARTS = ("verifier", "steerer", "spotter", "lookout")  # optional; they are fitted after the network
 
 
-class ReTracker(OlderAttributes, Network):
+class ReTracker(Network):
     """What ``retracker.load`` returns and ``pipeline.py`` runs. Its ``forward`` is the network's alone."""
 
     config: dict[str, Any]  # what rebuilds a net that was loaded from a file
@@ -48,7 +47,7 @@ class ReTracker(OlderAttributes, Network):
         follow_patches: bool = False,  # what older checkpoints, which lack the key, have
         motion_layers: bool = False,
         verifier: Verifier | None = None,
-        int8: bool = False,  # the name of fast_cpu in version 0.2
+        int8: bool = False,  # what files of format versions 4 and 5 call fast_cpu
         fast_cpu: bool = False,
         tracking: Mapping[str, Any] | None = None,  # settings of ``config.py``, by stage
         steerer: Steerer | None = None,
@@ -83,6 +82,16 @@ class ReTracker(OlderAttributes, Network):
         self._tracking = config
         if isinstance(self.choice, Choice):
             self.choice.redetection = config.redetection
+
+    @property
+    def visible_threshold(self) -> float:
+        """The network's threshold is the setting ``visibility.threshold``."""
+        return self.tracking.visibility.threshold
+
+    @visible_threshold.setter
+    def visible_threshold(self, threshold: float) -> None:
+        visibility = replace(self.tracking.visibility, threshold=float(threshold))  # not NumPy's
+        self.tracking = replace(self.tracking, visibility=visibility)
 
     @property
     def redetection(self) -> RedetectionConfig:

@@ -24,9 +24,9 @@ from torch import distributed
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
+from retracker.checkpoint.migrations import monitored_the_same
 from retracker.heartbeat import note_progress
 from retracker.host import HUNG, MEGABYTE, free_space, signals
-from retracker.legacy.checkpoints import monitored_the_same
 from retracker.training.module import of_all_ranks
 
 log = logging.getLogger(__name__)

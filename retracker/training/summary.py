@@ -13,6 +13,7 @@ from statistics import median_high
 from jinja2 import Environment, FileSystemLoader, select_autoescape
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
+from retracker.checkpoint.targets import with_current_targets
 from retracker.configuration import quoted
 from retracker.visualize.curves import Chart, chart_svg
 
@@ -255,7 +256,8 @@ def read_record(directory: Path) -> dict | None:
         record = json.loads((directory / RECORD).read_text("utf-8"))
     except OSError, ValueError:
         return None
-    return record if isinstance(record, dict) and record.get("format") == FORMAT else None
+    is_readable = isinstance(record, dict) and record.get("format") == FORMAT
+    return with_current_targets(record) if is_readable else None
 
 
 def read_history(directory: Path) -> dict[str, Curve]:

@@ -164,7 +164,7 @@ def test_weights_of_version_11_are_saved_again_with_the_present_paths_of_their_c
 
 
 @pytest.mark.parametrize(
-    "target", ["legacy.moved.install", "stages.config.flatten", "stages.config.TrackingConfig"]
+    "target", ["legacy.settings.DotConfig", "stages.config.flatten", "stages.config.TrackingConfig"]
 )
 def test_of_stages_a_file_can_name_only_nets(tiny, target):
     with pytest.raises(ValueError, match="there is no class"):

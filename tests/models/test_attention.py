@@ -8,7 +8,7 @@ import torch.nn.functional as F
 from compiled import shake
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from retracker.models import attention
+from retracker.models import attention, ops
 
 TOLERANCES = {torch.float32: 1e-5, torch.bfloat16: 2e-2, torch.float16: 4e-3}  # of values around 1
 HALF = (torch.bfloat16, torch.float16)
@@ -128,7 +128,7 @@ def test_positions_count_by_their_differences_only():
 
     def products(shift):
         at, to = (xy + torch.tensor(shift) for xy in (here, there))
-        rotated = (attention.rotate(x, attention.rope_angles(xy, 32, 128.0)) for x, xy in ((q, at), (k, to)))
+        rotated = (ops.rotate(x, attention.rope_angles(xy, 32, 128.0)) for x, xy in ((q, at), (k, to)))
         added = (attention.sine_encoding(xy, 32, 128.0) for xy in (at, to))
         return torch.stack([torch.einsum("nc,nc->n", *pair) for pair in (rotated, added)])
 

@@ -110,7 +110,7 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
     assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v3"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
-        assert net.int8 and net.coarse.pooled_context and net.coarse.pool == 3
+        assert net.fast_cpu and net.coarse.pooled_context and net.coarse.pool == 3
         assert net.refiner.iterations == iterations
 
 

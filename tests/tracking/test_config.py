@@ -56,27 +56,16 @@ def test_every_setting_has_a_reader(name):
     assert re.search(rf"\.{name.split('.')[1]}\b", code)
 
 
-def test_the_older_attributes_of_a_network_stand_for_settings():
+def test_the_threshold_of_a_network_is_its_setting():
     net = load("tiny")
     net.visible_threshold = 0.3
-    net.motion_layers = False
-    assert (net.tracking.visibility.threshold, net.tracking.motion.enabled) == (0.3, False)
+    assert net.tracking.visibility.threshold == 0.3
 
 
 def test_a_threshold_from_numpy_can_be_stored():
     net = load("tiny")
     net.visible_threshold = np.float32(0.5)
     assert DEFAULT.override(net.tracking.to_dict()).visibility.threshold == 0.5
-
-
-def test_a_network_that_version_0_2_pickled_keeps_its_thresholds():
-    net = load("tiny-v4")
-    state = {key: value for key, value in vars(net).items() if key not in ("_tracking", "fast_cpu")}
-    older = object.__new__(type(net))
-    older.__setstate__(
-        state | dict(visible_threshold=0.12, follow_patches=True, motion_layers=True, int8=True)
-    )
-    assert (older.tracking, older.fast_cpu) == (net.tracking, True)
 
 
 def test_training_takes_settings_without_a_plus():

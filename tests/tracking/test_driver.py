@@ -8,12 +8,9 @@ from retracker.media.labels.records import Label
 from retracker.media.sources import open_frames
 from retracker.media.video import read_video, write_video
 from retracker.tracking import reading
-from retracker.tracking.clips import KeyframeTracker, Stretch
 from retracker.tracking.driver import Driver
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.passes import passes_of
 from retracker.tracking.reading import Excerpt
-from retracker.tracking.video import track_passes
 
 NOSE = Keyframes.of([[Label("nose", 1, 20.0, 30.0), Label("nose", 3, 22.0, 31.0)]])
 
@@ -25,31 +22,12 @@ def test_each_frame_of_each_pass_is_a_step(model, sample):
     assert steps.total == len(taken)
 
 
-def test_track_passes_of_release_0_4_gives_the_tracks_of_the_driver(model, sample):
-    tracker, source = retracker.OnlineTracker(model), open_frames(sample.video[:4])
-    expected = Driver(tracker, source).track(NOSE, backward=False).finish()
-    points = KeyframeTracker(tracker, NOSE, backward=False)
-    result = track_passes(points, source, passes_of(NOSE, 1, 4, backward=False), None, None)
-    assert torch.equal(result.tracks, expected.tracks)
-
-
 def test_a_check_that_is_stopped_confirms_nothing(model, sample):
     result = retracker.track(model, sample.video[:4], [[1, 20, 30]], visible_threshold=0)
     taken = []
     driver = Driver(retracker.OnlineTracker(model), open_frames(sample.video), lambda: len(taken) == 2)
     assert driver.check(result, NOSE).finish(lambda: taken.append(1)) is None
     assert len(taken) == 2
-
-
-def test_a_program_that_hands_over_the_frames_gets_the_tracks_of_the_driver(model, sample):
-    frames = range(1, 5)
-    stretch = Stretch(retracker.OnlineTracker(model), NOSE, frames)
-    for span in stretch.passes:
-        for t in span:
-            stretch.step(t, sample.video[t])
-    driver = Driver(retracker.OnlineTracker(model), Excerpt(open_frames(sample.video), frames))
-    expected = driver.track(NOSE.within(frames), backward=True).finish()
-    assert torch.equal(stretch.tracks().tracks, expected.tracks)
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ import pytest
 import torch
 
 import retracker
-from retracker.tracking.clips import Stretch
 from retracker.tracking.keyframes import (
     BACKWARD_REACH,
     ENDLESS,
@@ -195,10 +194,3 @@ def test_a_correction_counts_frames_as_the_video_does(model, sample):
         retracker.correct(model, sample.video, result, 0, (2, 9, 8))
     with pytest.raises(ValueError, match="0 are called 'ear'"):
         retracker.correct(model, sample.video, result, "ear", (3, 9, 8))
-
-
-def test_a_stretch_asks_for_its_frames_forward_and_then_back_from_the_last_keyframe(model):
-    stretch = Stretch(retracker.OnlineTracker(model), of_one_point([0, 10, 14, 90]), range(10, 20))
-    assert stretch.passes == [range(10, 20), range(14, 9, -1)]
-    with pytest.raises(ValueError, match="no keyframe from 20 to 29"):
-        Stretch(retracker.OnlineTracker(model), of_one_point([0]), range(20, 30))

@@ -24,8 +24,6 @@ class DinoJoin(nn.Module):
     ``digest`` names other weights, if the correction was trained with such.
     """
 
-    digest: str | None = None  # a module that version 0.3 pickled has none
-
     def __init__(
         self, body: DinoBody, channels: int, hidden_channels: int, digest: str | None = None
     ) -> None:

@@ -140,12 +140,6 @@ class XFeat(Backbone):
     def external_targets(self) -> tuple[WeightTarget, ...]:
         return () if self.dino is None else (self.dino.weight_target(),)
 
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """A backbone that version 0.2 pickled has no ``dino``."""
-        super().__setstate__(state)
-        if not hasattr(self, "dino"):
-            self.dino = None
-
 
 def patch_layers(channels: int) -> nn.Sequential:
     """Straight to stride 4: on a CPU, thin layers on large maps take long for how little they compute."""

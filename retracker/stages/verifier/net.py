@@ -6,7 +6,6 @@ once disagreed still shows here. It sees no pixels. ``loss.py`` has what it lear
 """
 
 from dataclasses import dataclass
-from typing import Any
 
 import torch
 from jaxtyping import Bool, Float
@@ -71,11 +70,6 @@ class Verifier(nn.Module):
         self.gru = nn.GRUCell(dim, dim)
         self.head = nn.Sequential(nn.Linear(2 * dim, dim), nn.GELU(), nn.Linear(dim, 2))
         self.requires_grad_(requires_grad=False)
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """One that version 0.2 pickled has no ``cues``."""
-        super().__setstate__(state)
-        self.cues = getattr(self, "cues", None)
 
     def forward(
         self,

@@ -1,4 +1,4 @@
-"""All that older files and older command lines need. Nowhere else is a switch guessed from a checkpoint.
+"""What checkpoints of older format versions need. Nowhere else is a switch guessed from a checkpoint.
 
 ``model=tiny ckpt=tiny`` names two different networks, and has always meant the checkpoint's layers with the
 configuration's other values. ``model=tiny_packaged`` states every switch, and gets nothing from here.
@@ -6,7 +6,7 @@ configuration's other values. ``model=tiny_packaged`` states every switch, and g
 
 from collections.abc import Mapping
 
-from retracker.legacy.moved import current_target
+from retracker.checkpoint.targets import current_target, with_current_targets
 
 # Switches that files of format versions 2 to 5 added, by the part that has them.
 OPTIONAL_LAYERS = (
@@ -29,16 +29,10 @@ DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user
 
 def with_current_names(config: Mapping) -> dict:
     """A configuration with today's paths of its classes, and ``fast_cpu`` for version 4's ``int8``."""
-    config = with_current_targets(config)
-    if "int8" in config:
-        config["fast_cpu"] = config.pop("int8") or config.get("fast_cpu", False)
-    return config
-
-
-def with_current_targets(config: Mapping) -> dict:
-    parts = {key: with_current_targets(x) if isinstance(x, Mapping) else x for key, x in config.items()}
-    target = config.get("_target_")
-    return parts | {"_target_": current_target(target)} if isinstance(target, str) else parts
+    current: dict = with_current_targets(config)
+    if "int8" in current:
+        current["fast_cpu"] = current.pop("int8") or current.get("fast_cpu", False)
+    return current
 
 
 def states_every_switch(config: Mapping) -> bool:

@@ -1,0 +1,64 @@
+"""Stored checkpoints and configurations name classes by the paths of their own release."""
+
+import pkgutil
+import re
+
+import pytest
+from omegaconf import OmegaConf
+
+import retracker
+from retracker.benchmarks.methods import load_method
+from retracker.benchmarks.protocol import NamedMethod
+from retracker.checkpoint import build_net, same_net
+from retracker.checkpoint.targets import MOVED_TARGETS, current_target, with_current_targets
+from retracker.configuration import compose_config, config_dir, upgraded
+from retracker.stages.tracker import ReTracker
+
+OLD, NEW = "retracker.data.crop.Crop", "retracker.data.augment.Crop"
+
+
+def test_every_row_leads_to_a_definition():
+    for path in MOVED_TARGETS.values():
+        found = pkgutil.resolve_name(f"retracker.{path}")
+        assert f"{found.__module__}.{found.__name__}" == f"retracker.{path}"
+
+
+def test_the_packaged_configurations_name_present_paths():
+    texts = [path.read_text("utf-8") for path in config_dir().rglob("*.yaml")]
+    named = {name for text in texts for name in re.findall(r"retracker\.([\w.]+)", text)}
+    assert named and not named & MOVED_TARGETS.keys()
+
+
+@pytest.mark.parametrize("target", [NEW, "data.crop.Crop", "mylab.data.crop.Crop"])
+def test_other_targets_stay(target):
+    assert current_target(target) == target
+
+
+def test_targets_are_found_in_lists_and_other_values_stay():
+    stored = {"steps": [{"_target_": OLD}], "name": OLD}
+    assert with_current_targets(stored) == {"steps": [{"_target_": NEW}], "name": OLD}
+    assert stored["steps"] == [{"_target_": OLD}]
+
+
+def test_a_stored_network_builds_and_equals_the_one_with_present_paths():
+    stored = retracker.load("tiny-v1").config
+    assert stored["_target_"] == "retracker.models.tracker.ReTracker"
+    assert type(build_net(stored)) is ReTracker
+    assert same_net(with_current_targets(stored), stored)
+
+
+def test_a_saved_configuration_keeps_its_interpolations():
+    cfg = upgraded(OmegaConf.create({"size": 1, "crop": {"_target_": OLD, "size": "${size}"}}))
+    cfg.size = 2
+    assert cfg.crop == {"_target_": NEW, "size": 2}
+
+
+def test_the_recorded_command_of_a_run_composes():
+    cfg = compose_config("train", ["+callbacks.trace._target_=retracker.training.trace.StreamTrace"])
+    assert cfg.callbacks.trace._target_ == "retracker.training.callbacks.StreamTrace"
+
+
+def test_a_stored_tracker_of_a_benchmark_builds():
+    stored = OmegaConf.load(config_dir() / "tracker/stay.yaml")
+    stored._target_ = "retracker.benchmarks.protocol.Contestant"
+    assert isinstance(load_method(stored), NamedMethod)
