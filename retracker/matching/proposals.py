@@ -90,11 +90,6 @@ class SiftPair:
         return matrix if is_plausible(matrix[:2, :2], self._first.size, self._second.size) else None
 
 
-def sift_homographies(first: View, second: View) -> Iterator[Homography | None]:
-    """``SiftPair.homographies`` as version 0.2 offers it."""
-    return SiftPair(first, second).homographies()
-
-
 def agreement(
     ends: Float[Tensor, "2 M 2"], change: Complex[Tensor, " M"], reach: float
 ) -> Bool[Tensor, "M M"]:

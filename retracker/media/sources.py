@@ -22,8 +22,6 @@ from torch import Tensor
 from torch.utils.data import IterableDataset
 
 from retracker.media.files import existing_file
-from retracker.media.folders import PICTURE_ENDINGS as PICTURE_ENDINGS
-from retracker.media.folders import VIDEO_ENDINGS as VIDEO_ENDINGS
 from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in
 from retracker.media.folders import videos_in as videos_in
 from retracker.media.image import (

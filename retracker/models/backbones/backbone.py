@@ -10,7 +10,6 @@ from torch import Tensor, nn
 from retracker.models import ops
 from retracker.models.attention import zero_init
 from retracker.models.ops import pad_to_multiple as pad_to_multiple
-from retracker.models.ops import resample as resample
 from retracker.types import FeatureLevel, FeaturePyramid
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)

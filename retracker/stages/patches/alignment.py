@@ -41,11 +41,6 @@ class PatchAlignment(TensorStruct):
     accepted: Bool[Tensor, " N"]  # False: the patch did not come to fit, and stayed where it started
     ncc: Float[Tensor, " N"]  # normalised cross-correlation, from -1 to 1
 
-    @property
-    def better(self) -> Bool[Tensor, " N"]:
-        """The name of ``accepted`` in version 0.2."""
-        return self.accepted
-
 
 @dataclass(frozen=True, kw_only=True)
 class Patches(TensorStruct):

@@ -73,15 +73,8 @@ class CalibrationFit:
         return calibrated
 
 
-def calibrate(
-    net: ReTracker, clips: Sequence[VideoSample], held_out: Sequence[VideoSample] | None = None
-) -> Calibration:
-    """Fit the confidence on ``clips``; check it, and try thresholds, on ``held_out``.
-
-    Without those, as in release 0.3.0, every second clip is held out.
-    """
-    if held_out is None:
-        clips, held_out = clips[::2], clips[1::2]
+def calibrate(net: ReTracker, clips: Sequence[VideoSample], held_out: Sequence[VideoSample]) -> Calibration:
+    """Fit the confidence on ``clips``; check it, and try thresholds, on ``held_out``."""
     logits, correct = network_answers(net, clips)
     scale, shift = net.confidence_scale, net.confidence_shift
     if correct.any() and not correct.all():  # else there is nothing to fit, as after a few steps of training
