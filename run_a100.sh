@@ -34,10 +34,8 @@ fi
 experiment=$1
 shift
 set -- ${pilot[@]+"${pilot[@]}"} "$@"
-if [[ -z "${PYTHON:-}" ]]; then
-    PYTHON=python
-    [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
-fi
+source scripts/python.sh
+choose_python
 export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}" # tools, too, are of this checkout
 
 # In an allocation, but in none of its steps: its batch script, or salloc's terminal, whose step has a number of SLURM's own.

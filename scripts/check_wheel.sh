@@ -8,5 +8,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export OMP_NUM_THREADS="${OMP_NUM_THREADS:-1}"
 
 source scripts/install.sh
-install_unless_importable "packaging, torchvision, wheel"
+install_unless_importable "packaging, setuptools, torchvision"
 exec "$PYTHON" scripts/check_wheel.py --limits "$(print_limits)" "$@"

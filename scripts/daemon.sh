@@ -9,9 +9,7 @@
 # Started again with pauses that double; it gives up after 5 failures within 6 hours. Options: --help.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-if [[ -z "${PYTHON:-}" ]]; then
-    PYTHON=python
-    [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
-fi
+source scripts/python.sh
+choose_python
 export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 exec "$PYTHON" tools/daemon.py "$@"

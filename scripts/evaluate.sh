@@ -16,7 +16,7 @@ here=$PWD # paths are the caller's
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/install.sh
 export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}" # this checkout, whichever the interpreter has installed
-[[ -x "$PYTHON" || -n "${RETRACKER_VENV:-}" ]] || PYTHON=$(command -v python || echo "$PYTHON")
+[[ -x "$PYTHON" || -n "${RETRACKER_VENV:-}" ]] || PYTHON=$(command -v "$(find_python)") || exit 2
 install_unless_importable retracker.eval
 PYTHON=$(realpath --no-symlinks "$PYTHON")
 cd "$here"

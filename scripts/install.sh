@@ -1,26 +1,23 @@
 # Sourced by the other scripts, from the top of the repository: a virtual environment with ReTracker in it.
-# Only Python 3.11 (or newer) with pip and venv is needed. RETRACKER_VENV names another folder than .venv.
+# Only the Python of .python-version, with pip and venv, is needed. RETRACKER_VENV names another folder than .venv.
 # Versions are those that were tested together, or older; RETRACKER_NEWEST=1 takes the newest of all.
+
+source "$(dirname "${BASH_SOURCE[0]}")/python.sh"
 
 VENV="${RETRACKER_VENV:-.venv}"
 PYTHON="$VENV/bin/python"
 
-find_python() {
-    local candidate
-    for candidate in python3.11 python3.12 python3.13 python3; do
-        if "$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-            echo "$candidate"
-            return
-        fi
-    done
-    echo "ReTracker needs Python 3.11 or newer; none of python3.11, python3.12, python3.13, python3 is." >&2
-    return 1
-}
-
-# Debian's python3.11 may come without ensurepip (package python3.11-venv); pip itself can fill the gap.
+# Make the environment, in place of one that has another Python or was left half made.
 make_environment() {
-    local found=$1
+    local found
+    found=$(find_python)
+    if [[ -x "$PYTHON" && ! -e "$VENV/pyvenv.cfg" ]]; then # such as one of conda's, which must not be emptied
+        echo "$VENV is no virtual environment, and lacks Python $PYTHON_VERSION or pip: let RETRACKER_VENV name a new folder." >&2
+        return 2
+    fi
+    if [[ -e "$VENV/pyvenv.cfg" ]]; then echo "Making $VENV anew, with Python $PYTHON_VERSION." >&2; fi
     "$found" -m venv --clear "$VENV" 2>/dev/null && return
+    # Debian and Ubuntu keep ensurepip in a package of its own; pip itself can fill the gap.
     "$found" -m venv --clear --without-pip "$VENV"
     "$found" -m pip --python "$PYTHON" install --quiet pip
 }
@@ -36,7 +33,7 @@ remove_left_kernels() {
 }
 
 # The tested versions as constraints for pip.
-# "At most", not "exactly": where a platform or another Python has no such wheel, an older one will do.
+# "At most", not "exactly": where a platform has no such wheel, an older one will do.
 print_limits() {
     sed -E '/^#/d; s/==([0-9])/<=\1/' requirements_a100.txt constraints.txt
 }
@@ -44,19 +41,18 @@ print_limits() {
 # Install once per state of what is asked for; running a script again costs nothing.
 # An argument names an extra of setup.py that is wanted beside `test`.
 install_retracker() {
-    local extra="${1:-}" newest="${RETRACKER_NEWEST:-}" found
+    local extra="${1:-}" newest="${RETRACKER_NEWEST:-}"
     local stamp="$VENV/.retracker-installed" limits="$VENV/.constraints.txt" lists=(setup.py requirements_a100.txt constraints.txt)
-    if [[ -z "$newest" && -x "$PYTHON" ]] && cat "${lists[@]}" | cmp --silent - "$stamp${extra:+-$extra}"; then
+    if [[ -z "$newest" ]] && is_required_python "$PYTHON" && cat "${lists[@]}" | cmp --silent - "$stamp${extra:+-$extra}"; then
         return
     fi
-    if ! "$PYTHON" -m pip --version >/dev/null 2>&1; then # none yet, or one left half made
-        found=$(find_python)
-        make_environment "$found"
+    if ! is_required_python "$PYTHON" || ! "$PYTHON" -m pip --version >/dev/null 2>&1; then
+        make_environment
     fi
     rm -f "$stamp"*
     print_limits >"$limits"
     if [[ -n "$newest" ]]; then : >"$limits"; fi
-    "$PYTHON" -m pip install --quiet --upgrade --constraint "$limits" pip "setuptools>=68" wheel
+    "$PYTHON" -m pip install --quiet --upgrade --constraint "$limits" pip setuptools
     "$PYTHON" -m pip install --quiet ${newest:+--upgrade --upgrade-strategy eager} --constraint "$limits" --editable ".[test${extra:+,$extra}]"
     remove_left_kernels
     # Only data is wanted of these two: XFeat's released weights, and a real clip. What they depend on is not needed.
@@ -66,7 +62,7 @@ install_retracker() {
 
 # A compute node may have no network: an interpreter that imports this module is taken as it is, however it was filled.
 install_unless_importable() {
-    if [[ -n "${RETRACKER_NEWEST:-}" ]] || ! "$PYTHON" -c "import $1" >/dev/null 2>&1; then
+    if [[ -n "${RETRACKER_NEWEST:-}" ]] || ! is_required_python "$PYTHON" || ! "$PYTHON" -c "import $1" >/dev/null 2>&1; then
         PYTHON="$VENV/bin/python"
         install_retracker
     fi

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# From a machine that has only Python 3.11 and pip to tracks drawn on a real video, then to a tracker trained here, with its scores.
+# From a machine that has only Python and pip to tracks drawn on a real video, then to a tracker trained here, with its scores.
 # Environment: RETRACKER_STEPS (how long to train), RETRACKER_VENV (default .venv). Arguments go to the training command.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -9,9 +9,7 @@
 # The same line again goes on with what was stopped, and leaves out what is finished.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-if [[ -z "${PYTHON:-}" ]]; then
-    PYTHON=python
-    [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
-fi
+source scripts/python.sh
+choose_python
 export PYTHON PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 exec "$PYTHON" tools/sweep.py "$@"

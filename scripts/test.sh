@@ -37,10 +37,10 @@ pytest=("$PYTHON" -m pytest -rfEs --durations=30)
 parallel=("${pytest[@]}" -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile)
 
 prepare() {
+    bash scripts/javascript.sh
     install_retracker "$@"
     "$PYTHON" -m ruff check .
     "$PYTHON" -m ruff format --check .
-    bash scripts/javascript.sh
     # With PYTHONDONTWRITEBYTECODE, as in most containers, each process that a test starts would do this again.
     "$PYTHON" -m compileall -q retracker
     # Each training asks git for changes, and leaves its index alone: in a new checkout git would read every file each time.

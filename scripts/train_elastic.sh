@@ -49,10 +49,8 @@ experiment=${1:-tracking}
 
 [[ "$nnodes" =~ ^[1-9][0-9]*(:[1-9][0-9]*)?$ ]] || wrong "--nnodes: expected N or MIN:MAX, got '$nnodes'"
 [[ "$restarts" =~ ^[0-9]+$ ]] || wrong "--max-restarts: expected a number, got '$restarts'"
-if [[ -z "${PYTHON:-}" ]]; then
-    PYTHON=python
-    [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
-fi
+source scripts/python.sh
+choose_python
 if [[ -z "$processes" ]]; then
     processes=$("$PYTHON" -c 'import torch; print(max(1, torch.cuda.device_count()))')
 fi
@@ -73,7 +71,7 @@ words=("--nnodes=$nnodes" "--nproc-per-node=$processes" --rdzv-backend=c10d "--r
 case "${head%%:*}" in
     localhost | 127.0.0.1) words+=("--local-addr=${head%%:*}") ;; # else processes would look for this host's name
 esac
-# torchrun's own defaults of these two would kill on SIGUSR1, and leave 30 s for the last checkpoint. Older ones know neither.
+# torchrun's own defaults of these two would kill on SIGUSR1, and leave 30 s for the last checkpoint.
 export PET_SIGNALS_TO_HANDLE=${PET_SIGNALS_TO_HANDLE:-SIGTERM,SIGINT,SIGHUP,SIGQUIT,SIGUSR1}
 export PET_SHUTDOWN_TIMEOUT=${PET_SHUTDOWN_TIMEOUT:-110}
 # Or processes that are started again look for each other where they were before: docs/cluster.md.

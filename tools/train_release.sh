@@ -36,10 +36,8 @@ TEXTURES=()
 for word in "$@"; do
     [[ "$word" != textures=* || "$word" == textures=null ]] || TEXTURES=("--$word")
 done
-if [[ -z "${PYTHON:-}" ]]; then
-    PYTHON=python
-    [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
-fi
+source scripts/python.sh
+choose_python
 export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 mkdir -p "$OUT"
 

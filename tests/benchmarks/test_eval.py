@@ -172,7 +172,7 @@ def test_of_all_benchmarks_each_takes_what_fits_it_and_the_broken_are_named(
 def test_the_script_hands_over_any_path(tmp_path):
     (tmp_path / "bin").mkdir()
     stub = tmp_path / "bin/python"
-    quotes = f'case "$2" in *quoted*) exec {sys.executable} "$@" ;; esac'
+    quotes = f'case "$1$2" in -V | *quoted*) exec {sys.executable} "$@" ;; esac'
     stub.write_text(f'#!/bin/sh\n{quotes}\n[ "$1" = -c ] && echo 0 || printf "%s\\n" "$@"\n')
     stub.chmod(0o755)
     names = "it's my net,a=1 {2}.ckpt", "2024"

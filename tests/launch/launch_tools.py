@@ -1,5 +1,6 @@
 """Fake commands, and waiting for what another process does."""
 
+import platform
 import shlex
 import socket
 import subprocess
@@ -17,6 +18,12 @@ def write_script(path, text):
     return path
 
 
+def write_python(path, text, version=None):
+    """An interpreter that tells its version, by default the required one, and otherwise runs shell code."""
+    told = f"Python {version or platform.python_version()}"
+    return write_script(path, f'if [[ "$1" == -V ]]; then echo {told}; exit; fi\n{text}')
+
+
 def fake_python(folder, training, checks=":"):
     """An interpreter that answers what scripts ask, and runs shell code as a training and as the checks."""
     cases = f"""
@@ -25,7 +32,7 @@ def fake_python(folder, training, checks=":"):
         *commands.recipe*) exec {shlex.quote(sys.executable)} "$@" ;;
         *tools/preflight.py*) {checks} ;;
         *) {training} ;;"""
-    return write_script(folder / "python", f'case "$*" in {cases}\nesac')
+    return write_python(folder / "python", f'case "$*" in {cases}\nesac')
 
 
 def bash(script, *words, **how):

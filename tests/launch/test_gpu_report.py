@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from launch_tools import ROOT, bash, write_script
+from launch_tools import ROOT, bash, write_python, write_script
 
 
 @pytest.fixture
@@ -12,7 +12,7 @@ def report(tmp_path):
     def run(device, failing="nothing"):
         (tmp_path / "bin").mkdir()
         answers = f'case "$*" in *best_device*) echo {device} ;; *{failing}*) exit 1 ;; *) echo "$*" ;; esac'
-        write_script(tmp_path / "bin/python", answers)
+        write_python(tmp_path / "bin/python", answers)
         told = {**os.environ, "RETRACKER_VENV": str(tmp_path)}
         command = ["bash", ROOT / "scripts/gpu_report.sh", "--threads", "8"]
         return subprocess.run(command, env=told, capture_output=True, text=True, check=False)
@@ -40,7 +40,7 @@ def test_without_a_gpu_there_is_no_report(report):
 def test_without_a_gpu_nothing_is_installed(tmp_path):
     write_script(tmp_path / "uname", "echo Linux x86_64")
     write_script(tmp_path / "nvidia-smi", "exit 9")
-    write_script(tmp_path / "python3.11", 'test "$1" = -c')  # cannot make an environment
+    write_python(tmp_path / "python", "false")  # cannot make an environment
     told = os.environ | {"RETRACKER_VENV": str(tmp_path / "new"), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
     done = bash("scripts/gpu_report.sh", env=told)
     assert (done.returncode, done.stdout) == (2, "") and "nothing was installed" in done.stderr

@@ -6,7 +6,7 @@ import subprocess
 from contextlib import suppress
 from importlib import metadata
 
-from launch_tools import ROOT, notes, write_script
+from launch_tools import ROOT, notes, write_python
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -38,11 +38,11 @@ def test_what_is_needed_is_pinned_and_fits():
 
 
 def test_the_kernels_of_a_replaced_installation_do_not_hide_the_editable_one(tmp_path):
-    package = tmp_path / "lib/python3.11/site-packages/retracker"
+    package = tmp_path / "lib/python3.14/site-packages/retracker"
     (kernels := package / "cpu/__pycache__/kernels-0").mkdir(parents=True)
     (kernels / "flow.nbc").touch()
     (tmp_path / "bin").mkdir()
-    write_script(tmp_path / "bin/python", "true")
+    write_python(tmp_path / "bin/python", "true")
     script = "set -euo pipefail; source scripts/install.sh; install_retracker"
     subprocess.run(
         ["bash", "-c", script], cwd=ROOT, env=os.environ | {"RETRACKER_VENV": str(tmp_path)}, check=True
@@ -54,7 +54,7 @@ def test_scripts_install_the_tested_versions_and_again_only_when_they_change(tmp
     for name in ("setup.py", "requirements_a100.txt", "constraints.txt"):
         (tmp_path / name).write_bytes((ROOT / name).read_bytes())
     (tmp_path / "venv/bin").mkdir(parents=True)
-    write_script(tmp_path / "venv/bin/python", 'echo "$@" >> calls.txt')
+    write_python(tmp_path / "venv/bin/python", 'echo "$@" >> calls.txt')
 
     def install(extra="", **more):
         (tmp_path / "calls.txt").write_text("")

@@ -7,7 +7,7 @@ import sys
 import cv2
 import pytest
 import torch
-from launch_tools import bash, notes, write_script
+from launch_tools import bash, notes, write_python
 
 import retracker
 from retracker import host
@@ -61,7 +61,7 @@ def test_learning_keeps_to_the_quota_and_gives_the_threads_back(threads, tmp_pat
 def evaluate(venv, answers):
     """What scripts/evaluate.sh asks of an interpreter that gives these answers."""
     (venv / "bin").mkdir()
-    write_script(venv / "bin/python", f'echo "$*" >> {venv}/calls.txt; case "$*" in {answers} esac')
+    write_python(venv / "bin/python", f'echo "$*" >> {venv}/calls.txt; case "$*" in {answers} esac')
     told = {name: value for name, value in os.environ.items() if not name.startswith("RETRACKER_")}
     done = bash("scripts/evaluate.sh", "tiny", "data", env=told | {"RETRACKER_VENV": str(venv)})
     assert done.returncode == 0, done.stderr

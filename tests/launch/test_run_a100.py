@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 
 import preflight
 import pytest
@@ -55,7 +56,7 @@ def launch(tmp_path):
         ("matching", 8, "data", f"{BASE} data=matching_mix data.batch_size=1"),
         ("joint", 8, "none", f"{BASE} data.train.posed.size=512 data.train.clips.size=512 data.val.size=512"),
         ("joint", 8, "data", f"{BASE} data=joint_mix data.batch_size=1"),
-        ("tiny_release", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("tiny_sprites", 8, "data", "trainer=ddp data.num_workers=8"),
         ("fine_tune", 8, "data", "trainer=ddp data.num_workers=8"),
         ("fine_tune seed=1", 0, "data", "seed=1"),
         ("arena", 8, "data", "trainer=ddp data.num_workers=8"),
@@ -232,7 +233,7 @@ def test_failed_checks_stop_the_run_unless_they_are_skipped(launch):
     ],
 )
 def test_mistakes_in_the_words_of_an_elastic_run_are_one_line(words, message):
-    environ = {"PATH": os.environ["PATH"], "PYTHON": "true", "RETRACKER_PROCESSES": "1"}
+    environ = {"PATH": os.environ["PATH"], "PYTHON": sys.executable, "RETRACKER_PROCESSES": "1"}
     done = bash("scripts/train_elastic.sh", *words, env=environ)
     [line] = done.stderr.splitlines()
     assert done.returncode == 2 and line.startswith(f"error: {message}")
