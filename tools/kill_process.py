@@ -5,13 +5,14 @@ save and stop; what still runs after --wait seconds is killed, data workers incl
 pid of an ended one is left alone. Exit code 1 if there are records of other hosts: run it there, too.
 """
 
-import os
 import signal
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+
+import psutil
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
@@ -106,15 +107,12 @@ def family(record: ProcessRecord) -> dict[int, int]:
 
 
 def descendants(pid: int) -> dict[int, int]:
-    """The children of a process, then their children, and so on, as {pid: start ticks}."""
-    parents = {}
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(FileNotFoundError, ProcessLookupError):
-            parents[int(folder.name)] = int((folder / "stat").read_text().rpartition(")")[2].split()[1])
-    found = [pid]
-    for member in found:  # grows while it is read
-        found += [child for child, parent in parents.items() if parent == member and child not in found]
-    return {child: ticks for child in found[1:] if (ticks := start_ticks(child)) is not None}
+    """The descendants of a process, each after its parent, as {pid: start ticks}."""
+    try:
+        found = psutil.Process(pid).children(recursive=True)
+    except psutil.NoSuchProcess:
+        return {}
+    return {child.pid: ticks for child in found if (ticks := start_ticks(child.pid)) is not None}
 
 
 def still_running(members: Mapping[int, int]) -> dict[int, int]:
@@ -123,13 +121,10 @@ def still_running(members: Mapping[int, int]) -> dict[int, int]:
 
 def send(pid: int, ticks: int, number: signal.Signals) -> None:
     """Signal a process, unless it has ended or its pid was reused."""
-    with suppress(ProcessLookupError):
-        handle = os.pidfd_open(pid)
-        try:
-            if start_ticks(pid) == ticks:  # checked while the handle prevents another reuse
-                signal.pidfd_send_signal(handle, number)
-        finally:
-            os.close(handle)
+    with suppress(psutil.NoSuchProcess):
+        process = psutil.Process(pid)
+        if start_ticks(pid) == ticks:  # psutil notices a reuse from here on
+            process.send_signal(number)
 
 
 if __name__ == "__main__":
