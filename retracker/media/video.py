@@ -125,7 +125,7 @@ def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H 
             may_restart = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
             is_avi, longest_gap = form.name == "avi", LONGEST_GAP if may_restart else inf
         ticks = frame.dts if is_avi else frame.pts  # AVI stores only the decoding order
-        if repeated or ticks is None or frame.time_base is None:
+        if repeated or ticks is None or not frame.time_base:
             time = 0.0 if time is None else time + step
         else:
             stamp = float(ticks * frame.time_base)
@@ -141,7 +141,8 @@ def probe(path: str | Path) -> VideoInfo:
     """Look at a video's header and first frame."""
     with closing(_decode(path)) as frames:
         stream, first, _ = next(frames)
-        height, width, aspect = first.height, first.width, stream.sample_aspect_ratio or SQUARE
+        height, width = first.height, first.width
+        aspect = Fraction(stream.sample_aspect_ratio or SQUARE)
         if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
         count = stream.frames or None
@@ -177,7 +178,7 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
         skipped = max(0, _num_undecodable(times, first) - lost)
-        if stream.time_base is None or container.format.name == "avi":  # AVI stores only the order
+        if not stream.time_base or container.format.name == "avi":  # AVI stores only the order
             return len(packets) - skipped, None
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
 
@@ -396,7 +397,7 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     name = str(existing_file(path).resolve())
     try:
         form = "mjpeg" if _holds_several_jpegs(Path(name)) else None
-        with _container(name, form) as container:
+        with av.open(name, format=form) as container:
             if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
@@ -417,13 +418,6 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
 
 
-def _container(name: str, form: str | None = None) -> InputContainer:
-    """Open a file whose tags may come in any encoding. From version 19 on, PyAV has no option for that."""
-    if int(av.__version__.partition(".")[0]) >= 19:
-        return av.open(name, format=form)
-    return av.open(name, format=form, metadata_errors="replace")
-
-
 def _holds_several_jpegs(path: Path) -> bool:
     """Whether a file that FFmpeg would take for one photograph, by its name, is a stream of them."""
     if path.suffix.lower() not in (".jpg", ".jpeg"):
@@ -435,7 +429,7 @@ def _holds_several_jpegs(path: Path) -> bool:
 
 def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
     """The stream that moves, if only one does; else that marked as default, or the largest."""
-    with _container(name) as ahead:
+    with av.open(name) as ahead:
         packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
         count = Counter(packet.stream_index for packet in packets if packet.size)
 
@@ -445,7 +439,7 @@ def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
 
     main = max(streams, key=rank)
     if (num_moving := sum(count[stream.index] > 1 for stream in streams)) > 1:
-        chosen = f"stream {main.index} ({main.width} x {main.height} px)"
+        chosen = f"stream {main.index} ({main.codec_context.width} x {main.codec_context.height} px)"
         warnings.warn(f"{name}: holds {num_moving} videos; only {chosen} is read", stacklevel=1)
     return main
 
@@ -454,7 +448,7 @@ def _rate(stream: av.VideoStream) -> Fraction:
     rate, most = stream.average_rate, stream.base_rate
     if rate and most and rate >= 2 * most:  # DV's header counts ticks
         rate = most
-    return rate or stream.guessed_rate or UNKNOWN_FPS
+    return Fraction(rate or stream.guessed_rate or UNKNOWN_FPS)
 
 
 def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:

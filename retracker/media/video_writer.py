@@ -124,7 +124,7 @@ class VideoWriter:
         luma, *chroma = cv2.split(cv2.transform(pixels, RGB_TO_YUV))
         halved = [cv2.resize(plane, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_AREA) for plane in chroma]
         planes = np.concatenate([luma, *halved], axis=None).reshape(-1, luma.shape[1])
-        return av.VideoFrame.from_numpy_buffer(planes, format="yuv420p")
+        return av.VideoFrame.from_numpy_buffer(np.asarray(planes, np.uint8), format="yuv420p")
 
     def _add_stream(self, size: tuple[int, int]) -> av.VideoStream:
         stream = self._container.add_stream("libx264", rate=self.fps)

@@ -90,7 +90,6 @@ def test_each_pattern_is_a_video_of_its_own(run):
     assert written() == ["cells_t_ch0_tracks.npz", "cells_t_ch1_tracks.npz"]
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_stacks_are_videos_of_their_own_even_if_one_is_damaged(run, capsys):
     for number in (1, 2):
         tifffile.imwrite(f"run{number}.tif", np.zeros((4, 64, 64), np.uint8))

@@ -12,8 +12,8 @@ def write_lossless(path, planes, options):
     """Write frames (T, 3, H, W) of Y, U and V."""
     with av.open(str(path), "w") as file:
         stream = file.add_stream("libx264", rate=25, options={"x264-params": f"qp=0:{options}"})
-        stream.height, stream.width = planes.shape[2:]
-        stream.pix_fmt = "yuv444p"
+        stream.codec_context.height, stream.codec_context.width = planes.shape[2:]
+        stream.codec_context.pix_fmt = "yuv444p"
         for frame in planes:
             file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="yuv444p")))
         file.mux(stream.encode())

@@ -56,8 +56,8 @@ def encode(path, *tracks, prepare=None, times=None, **options):
     with av.open(str(path), "w", **options) as container:
         streams = []
         for codec, pix_fmt, settings, frames in tracks:
-            streams.append(container.add_stream(codec, rate=25, options=settings))
-            streams[-1].height, streams[-1].width, streams[-1].pix_fmt = *frames.shape[1:3], pix_fmt
+            pixels = {"height": frames.shape[1], "width": frames.shape[2], "pix_fmt": pix_fmt}
+            streams.append(container.add_stream(codec, rate=25, options=settings, **pixels))
             streams[-1].codec_context.time_base = TICK
             if prepare is not None:
                 prepare(streams[-1])
@@ -88,7 +88,7 @@ def test_a_written_video_plays_in_browsers_and_reads_back_with_its_colours(tmp_p
     assert content.index(b"moov") < content.index(b"mdat")  # faststart
     with av.open(str(path)) as container:
         stream = container.streams.video[0]
-        assert (stream.codec_context.name, stream.pix_fmt) == ("h264", "yuv420p")
+        assert (stream.codec_context.name, stream.codec_context.pix_fmt) == ("h264", "yuv420p")
 
 
 def test_the_same_frames_give_the_same_file(tmp_path):
@@ -161,7 +161,7 @@ def test_a_film_is_turned_and_mirrored_as_players_do(tmp_path, degrees, mirrored
 
 
 def test_wide_pixels_keep_their_shape(tmp_path):
-    wide = {"prepare": lambda stream: setattr(stream, "sample_aspect_ratio", Fraction(16, 11))}
+    wide = {"prepare": lambda stream: setattr(stream.codec_context, "sample_aspect_ratio", Fraction(16, 11))}
     path = encode(tmp_path / "dvd.mp4", (*H264, numbered(2)), **wide)
     assert probe(path).pixel_aspect == Fraction(16, 11)
     frame = read_video(path)[0][0]
@@ -270,16 +270,15 @@ def test_what_cannot_be_read_is_named_by_its_cause(tmp_path, options, change, ca
 
 def test_what_holds_no_film_is_named(tmp_path):
     with av.open(str(tmp_path / "song.mp3"), "w") as container:
-        cover, sound = container.add_stream("mjpeg"), container.add_stream("libmp3lame", rate=44100)
-        cover.height, cover.width, cover.pix_fmt = 24, 32, "yuvj420p"
+        cover = container.add_stream("mjpeg", height=24, width=32, pix_fmt="yuvj420p")
+        sound = container.add_stream("libmp3lame", rate=44100)
         cover.disposition = Disposition.attached_pic
         container.mux(cover.encode(av.VideoFrame.from_ndarray(numbered(1, 24, 32)[0], format="rgb24")))
         silence = av.AudioFrame.from_ndarray(np.zeros((2, 4608), np.float32), format="fltp", layout="stereo")
         silence.sample_rate = 44100
         container.mux([*cover.encode(), *sound.encode(silence), *sound.encode()])
     with av.open(str(tmp_path / "hollow.mp4"), "w") as container:
-        stream = container.add_stream("libx264", rate=10)
-        stream.height, stream.width, stream.pix_fmt = 48, 64, "yuv420p"
+        container.add_stream("libx264", rate=10, height=48, width=64, pix_fmt="yuv420p")
         container.start_encoding()
     (tmp_path / "art.ans").write_text("This is a text file.\n" * 50)  # which FFmpeg would draw
     causes = {"song.mp3": "no video, only a still image", "hollow.mp4": "", "art.ans": "text"}
@@ -410,3 +409,15 @@ def test_a_video_for_watching_keeps_its_colours(tmp_path, colour):
     pixel = torch.tensor(colour, dtype=torch.uint8)[:, None, None]
     write_video(tmp_path / "a.mp4", [pixel.expand(3, 33, 49)], 25, encoding=FOR_WATCHING)
     assert (read_video(tmp_path / "a.mp4")[0].int() - pixel).abs().max() <= 3  # YUV is rounded both ways
+
+
+def test_frames_whose_ticks_have_no_unit_follow_the_frame_rate(tmp_path, monkeypatch):
+    def without_time_base(path):
+        for stream, frame, repeated in decode(path):
+            frame.time_base = Fraction(0)  # as PyAV gives an unknown one
+            yield stream, frame, repeated
+
+    decode = video_module._decode
+    monkeypatch.setattr(video_module, "_decode", without_time_base)
+    path = encode(tmp_path / "a.mp4", (*H264, numbered(3)))
+    assert [time for time, _ in iterate_timed(path)] == pytest.approx([0, 0.04, 0.08])
