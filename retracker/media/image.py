@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from io import BytesIO
 from itertools import accumulate
+from operator import add
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,7 @@ from jaxtyping import Bool, UInt8
 from PIL import Image, UnidentifiedImageError
 from PIL.ImageFile import ImageFile
 from PIL.TiffImagePlugin import STRIPBYTECOUNTS, STRIPOFFSETS, ImageFileDirectory_v2
-from tifffile import PHOTOMETRIC
+from tifffile import COMPRESSION, PHOTOMETRIC
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
@@ -278,6 +279,8 @@ def _plane_pixels(plane: Plane) -> np.ndarray:
     """A page, without channels that are neither colours nor alpha, such as infrared."""
     key = plane.key
     if plane.offset is None or key.dtype is None:
+        if _is_cut_off(plane):  # tifffile would fill the rest with black
+            raise ValueError("the file ends too early")
         pixels = plane.page.asarray()
     else:
         stored = np.dtype(f"{key.parent.byteorder}{key.dtype.char}")
@@ -296,6 +299,16 @@ def _plane_pixels(plane: Plane) -> np.ndarray:
     if not is_rgb and not has_alpha:
         raise ValueError(f"it has {pixels.shape[-1]} channels, expected one, or RGB")
     return pixels[..., : (3 if is_rgb else 1) + has_alpha]
+
+
+def _is_cut_off(plane: Plane) -> bool:
+    """Whether some of a page's pixels would lie beyond the end of its file."""
+    page, key = plane.page, plane.key
+    end = max(map(add, page.dataoffsets, page.databytecounts, strict=True))
+    # Some programs state the length of a whole strip for a shorter last one.
+    is_plain = key.compression == COMPRESSION.NONE and not key.is_tiled
+    surplus = max(0, sum(page.databytecounts) - key.nbytes) if is_plain else 0
+    return end - surplus > page.parent.filehandle.size
 
 
 def _single_page(page: tifffile.TiffPage | tifffile.TiffFrame) -> BytesIO:

@@ -25,6 +25,8 @@ SECONDS = {  # by the names of units in ImageJ and OME
     **dict.fromkeys(("h", "hr", "hour"), 3600.0),
     **dict.fromkeys(("d", "day"), 86400.0),
 }
+# How tifffile begins a description for ImageJ. It calls every stack without axes a composite of channels.
+BY_TIFFFILE = "ImageJ=1.11a\n"
 UNNAMED = "Q"  # tifffile's letter for an axis whose meaning is not stored
 
 
@@ -237,7 +239,7 @@ def _rows_of_frames(
 ) -> np.ndarray:
     """The numbers of the planes, a row for each frame. Raises NoVideoError for channels and volumes."""
     key = _key(part)
-    is_composite = "mode=composite" in key.description
+    is_composite = "mode=composite" in key.description and not key.description.startswith(BY_TIFFFILE)
     has_colours = "C" in axes and numbers.shape[axes.index("C")] == 3
     if has_colours and (len(axes) == 2 or (len(axes) == 1 and (as_image or is_composite or not is_alone))):
         return np.moveaxis(numbers, axes.index("C"), -1).reshape(-1, 3)

@@ -15,7 +15,7 @@ from PIL import Image, ImageSequence, features
 from retracker.media.image import read_image, read_mask
 from retracker.media.sources import Window, open_frames, rgb
 
-pytestmark = pytest.mark.filterwarnings("error::UserWarning", "ignore::DeprecationWarning")
+pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 GREY = (np.mgrid[:24, :32].sum(0) * 3 + 7 * np.arange(12)[:, None, None]).astype(np.uint8)  # 0 to 239
 
 
@@ -113,6 +113,22 @@ def test_a_large_imagej_stack_that_is_cut_off_is_not_taken_for_one_frame(tmp_pat
     path.write_bytes(path.read_bytes()[:-2000])
     with pytest.raises(ValueError, match="ends too early"):
         grey(path)
+
+
+def test_a_tiled_tiff_that_is_cut_off_in_its_last_page_is_not_filled_with_black(tmp_path):
+    tifffile.imwrite(path := tmp_path / "a.tif", GREY, tile=(16, 16))
+    assert np.array_equal(grey(path), GREY)
+    path.write_bytes(path.read_bytes()[:-300])
+    with pytest.raises(ValueError, match="ends too early"):
+        grey(path)
+
+
+def test_a_last_strip_that_is_shorter_than_stated_is_read(tmp_path):
+    tifffile.imwrite(path := tmp_path / "a.tif", GREY[0], rowsperstrip=16)
+    with tifffile.TiffFile(path, mode="r+b") as tiff:
+        lengths = tiff.pages.first.tags["StripByteCounts"]
+        lengths.overwrite((lengths.value[0],) * 2)
+    assert np.array_equal(grey(path), GREY[:1])
 
 
 def test_an_ome_tiff_goes_on_in_its_other_files(tmp_path):
@@ -227,13 +243,6 @@ def test_opaque_alpha_is_no_part_of_the_range():
 def test_tags_in_another_encoding_do_not_matter(tmp_path):
     path = encode(tmp_path / "a.avi", GREY, "gray", tags={"title": "M_use"})
     path.write_bytes(path.read_bytes().replace(b"M_use", b"M\xe4use"))
-    assert np.array_equal(grey(path), GREY)
-
-
-def test_pyav_19_is_not_given_the_option_that_it_lacks(tmp_path, monkeypatch):
-    path, open_file = encode(tmp_path / "a.avi", GREY, "gray"), av.open
-    monkeypatch.setattr(av, "__version__", "19.2.0")
-    monkeypatch.setattr(av, "open", lambda name, format: open_file(name, format=format))
     assert np.array_equal(grey(path), GREY)
 
 

@@ -113,6 +113,7 @@ PLANES = COLOURS.transpose(0, 3, 1, 2)  # T C H W
 DEEP = FILM.astype(np.uint16) * 257
 TIFFS = {  # by tifffile, but for the last two
     "ImageJ": (DEEP, {"imagej": True}),
+    "ImageJ, as grey channels": (DEEP, {"imagej": True, "metadata": {"mode": "grayscale"}}),
     "ImageJ, colours in pages of their own": (PLANES, {"imagej": True, "metadata": {"axes": "TCYX"}}),
     "OME, colours first": (PLANES.swapaxes(0, 1), {"ome": True, "metadata": {"axes": "CTYX"}}),
     "BigTIFF": (DEEP, {"bigtiff": True}),
@@ -153,6 +154,13 @@ def test_all_frames_of_a_film_are_seen_in_one_range(tmp_path, stored):
     found = open_frames(given).read(range(6))[:, 0].numpy()
     assert np.abs(found - fading / 4095 * 255).max() < 1
     assert np.array_equal(next(iter(open_frames(given, Window(start=5))))[0], found[5])
+
+
+def test_a_composite_that_imagej_has_saved_is_no_video(tmp_path):
+    about = {"ImageJ": "1.54p", "axes": "CYX", "mode": "composite"}
+    tifffile.imwrite(tmp_path / "stains.tif", DEEP, imagej=True, metadata=about)
+    with pytest.raises(ValueError, match=r"holds 6 \(C\) pages, expected a video"):
+        open_frames(tmp_path / "stains.tif")
 
 
 def test_a_tiff_that_is_no_single_film_is_told(tmp_path):
