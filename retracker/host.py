@@ -69,7 +69,7 @@ def die_with_parent(number: signal.Signals | None = None) -> None:
 
 
 def worker_start_method() -> str:
-    """How data workers start: as forks on Linux, although Python's own default there is a fork server.
+    """How worker processes start: as forks on Linux, although Python's own default there is a fork server.
 
     A fork shares the imported modules and the datasets' indices with its parent, and needs nothing pickled,
     so a dataset may be defined in a script or a notebook. A fork server would also come between a worker and
@@ -80,7 +80,7 @@ def worker_start_method() -> str:
 
 def num_cores() -> int:
     """The number of cores that this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def num_granted_cores() -> int:

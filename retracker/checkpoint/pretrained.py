@@ -30,9 +30,9 @@ SUFFIXES = (".safetensors", ".pth", ".pt")
 HUB_FILES = ("model.safetensors", "pytorch_model.bin")  # the weights in a repository of the Hugging Face hub
 HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*")
 LFS_POINTER = b"version https://git-lfs"
-# What a download raises. The hub's HTTP library changes with its version, and the hub lets that library's
-# errors through, such as a proxy's refusal; they share a base with its own. The others come from its
-# downloader and from proxy settings that it does not support.
+# What a download raises. The hub lets the errors of its HTTP library through, such as a proxy's refusal; they
+# share a base with its own. The others come from its downloader and from proxy settings that it does not
+# support.
 DOWNLOAD_ERRORS: tuple[Any, ...] = (*HfHubHTTPError.__bases__, OSError, RuntimeError, ValueError, ImportError)
 # What torch's unpickler raises, besides UnpicklingError, for bytes that are no pickle.
 DAMAGED = (RuntimeError, EOFError, OSError, ValueError, LookupError, AttributeError, TypeError, struct.error)

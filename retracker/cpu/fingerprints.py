@@ -88,7 +88,7 @@ def fingerprint(function: Callable, callers: tuple[Callable, ...] = ()) -> str:
 
 @lru_cache(maxsize=256)
 def parsed(code: CodeType) -> tuple[str, tuple[str, ...]]:
-    """A function's syntax as text that is the same in all versions of Python, and the names that it reads."""
+    """A function's syntax as text, and the names that it reads."""
     tree = ast.parse(textwrap.dedent(inspect.getsource(code)))
     nodes = list(walk(tree))
     text = " ".join(type(node).__name__ if isinstance(node, ast.AST) else repr(node) for node in nodes)
@@ -107,7 +107,7 @@ def walk(node: Any) -> Iterator[Any]:
     elif isinstance(node, ast.AST) and not is_docstring:
         yield node
         for name, value in ast.iter_fields(node):
-            if name not in IGNORED_FIELDS and value not in (None, []):  # newer Pythons add empty fields
+            if name not in IGNORED_FIELDS and value not in (None, []):
                 yield name
                 yield from walk(value)
         yield ")"

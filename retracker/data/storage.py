@@ -195,8 +195,6 @@ class Storage:
                 answer = request(*self._open(path))
                 self.answered = True
                 return answer
-            except KeyError as error:  # older fsspec, for a missing member of a zip
-                raise FileNotFoundError(f"{self.where(path)}: no such file") from error
             except Exception as error:
                 if not is_outage(error):
                     if _is_client_error(error):

@@ -4,7 +4,6 @@ torchrun itself always fails with 1 and restarts after any failure. Here a user'
 the run at once, and the exit code is that of the processes that failed.
 """
 
-import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
@@ -28,15 +27,13 @@ class Agent(LocalElasticAgent):
     def _start_workers(self, worker_group):
         """Apply --shutdown-timeout to every shutdown.
 
-        torch applies it only when it gets a signal itself, older versions never: they kill processes 30 s
-        after another one failed, or after a node joined or left.
+        torch applies it only when it gets a signal itself: it kills processes 30 s after another one failed.
         """
-        timeout = getattr(self, "_shutdown_timeout", int(os.environ.get("PET_SHUTDOWN_TIMEOUT", "30")))
         with _signals_deferred():
             pids = super()._start_workers(worker_group)
             context: Any = self._pcontext
             close = context.close
-            context.close = lambda death_sig=None, *_, **__: close(death_sig, timeout)
+            context.close = lambda death_sig=None, *_, **__: close(death_sig, self._shutdown_timeout)
         return pids
 
     def _monitor_workers(self, worker_group):

@@ -1,6 +1,5 @@
 """Lightning's trainer for a configuration, wherever the process was started."""
 
-import inspect
 import os
 
 import pytorch_lightning as pl
@@ -8,7 +7,6 @@ import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig
 from pytorch_lightning.strategies import DDPStrategy
-from torch.nn.parallel import DistributedDataParallel
 
 from retracker.checkpoint.building import is_stock
 from retracker.configuration import to_dict
@@ -26,10 +24,8 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
         own["accelerator"] = best_device(to_train=True)
     trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
     if isinstance(trainer.strategy, DDPStrategy):
-        # Buffers never differ: batch statistics are frozen. Newer versions of torch rename the option.
-        known = inspect.signature(DistributedDataParallel).parameters
-        buffers = "forward_sync_buffers" if "forward_sync_buffers" in known else "broadcast_buffers"
-        trainer.strategy._ddp_kwargs |= {buffers: False, "gradient_as_bucket_view": True}
+        # Buffers never differ: batch statistics are frozen.
+        trainer.strategy._ddp_kwargs |= {"forward_sync_buffers": False, "gradient_as_bucket_view": True}
         if not is_stock(to_dict(cfg.model)):  # it may keep a classifier, or skip layers at random
             trainer.strategy._ddp_kwargs.setdefault("find_unused_parameters", True)
     if any(isinstance(callback, Checkpoints) for callback in trainer.callbacks):

@@ -7,7 +7,7 @@ from threading import Thread
 
 import pytest
 import torch
-from huggingface_hub import constants, file_download
+from huggingface_hub import constants
 from small_net import save_small_net, small_net
 
 import retracker
@@ -58,8 +58,7 @@ def send_requests_to(monkeypatch, port):
     address = f"http://127.0.0.1:{port}"
     template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, address)
     assert template.startswith(address)
-    for module in (constants, file_download):  # in older versions, the second has a copy of its own
-        monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
+    monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
     monkeypatch.setattr(constants, "ENDPOINT", address)
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from huggingface_hub import constants, file_download
+from huggingface_hub import constants
 from layouts import kubric, pointodyssey, tapvid
 from layouts.truth import rendered
 from omegaconf import OmegaConf
@@ -107,8 +107,7 @@ def server(tmp_path, monkeypatch):
         )
         server.address = f"http://127.0.0.1:{server.server_port}"
         template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, server.address)
-        for module in (constants, file_download):  # in older versions, the second has a copy of its own
-            monkeypatch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
         monkeypatch.setattr(constants, "ENDPOINT", server.address)
         monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -392,15 +391,6 @@ def test_a_redirection_is_followed(server):
     publish("moved.zip", HPATCHES)
     server.file_faults = [(302, b"", {"Location": "/moved.zip"})]
     assert main(["data", "download", "hpatches"]) == 0 and fetched(server)[-1] == "/moved.zip"
-
-
-def test_the_client_of_older_hubs_outlasts_faults_too(download, server, monkeypatch):
-    monkeypatch.setattr(
-        "retracker.data.download.transfer.get_session", pytest.importorskip("requests").Session
-    )
-    publish("hpatches/all.zip", HPATCHES)
-    server.file_faults = ["cut off"] * 2 * len(PAUSES) + [(502, b"", {})]
-    assert download("hpatches") == 0
 
 
 def test_archives_that_are_in_place_are_not_fetched_again(download, server):

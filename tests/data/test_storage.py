@@ -237,7 +237,6 @@ OUTAGES = {
     "dropped": ConnectionResetError(),
 }
 FINAL = {
-    "no such item": (KeyError("There is no item named 'x' in the archive"), FileNotFoundError),
     "forbidden": (foreign("aiohttp.client_exceptions", status=403), OSError),
     "no credentials": (foreign("botocore.exceptions", "NoCredentialsError"), OSError),
     "no permission": (PermissionError("no"), OSError),

@@ -14,7 +14,7 @@ from retracker.host import Outage
 Report = Callable[[str], None]  # shows a line to the user
 
 HUB = "https://huggingface.co/datasets/"
-# The hub's HTTP library changes with its version; its errors share a base with the hub's own.
+# The errors of the hub's HTTP library share a base with the hub's own.
 NETWORK_ERRORS: tuple[Any, ...] = (*HfHubHTTPError.__bases__, aiohttp.ClientError, OSError)
 MAX_PAUSE_S = 3600  # however long a server asks to be left alone
 AGAIN = "the same command goes on from here"

@@ -20,7 +20,7 @@ from rich.progress import DownloadColumn, Progress, TransferSpeedColumn
 
 from retracker.data.download.catalogue import Entry
 from retracker.data.download.faults import HUB, OWN_COPY, Retries
-from retracker.host import MEGABYTE, Outage
+from retracker.host import Outage
 
 ENDING = r"\.(?:zip|tar|tgz|tar\.(?:gz|bz2|xz))"
 PART = r"[._-]?(?:part[._-]?)?(?P<number>[a-z]{2}|\d+)"  # as `split` numbers its files
@@ -106,12 +106,13 @@ def _append_range(file: RemoteFile, target: IO[bytes], show: Callable[[int], Non
         return
     last = min(start + RANGE_BYTES, file.size) - 1 if file.size > RANGE_BYTES else ""
     headers = {**file.headers, "Range": f"bytes={start}-{last}", "Accept-Encoding": "identity"}
-    with _streamed(file.address, headers) as (response, chunks):
+    # The hub's client keeps the token from other hosts.
+    with get_session().stream("GET", file.address, headers=headers, timeout=TIMEOUT_S) as response:
         response.raise_for_status()
         position = _first_byte(response, file.size)
         if position > start:
             raise ConnectionError(f"the server began at byte {position} instead of {start}")
-        for chunk in chunks:
+        for chunk in response.iter_raw():
             num_known = max(0, start - position)  # a server without ranges sends them again
             target.write(chunk[num_known:])
             position += len(chunk)
@@ -132,19 +133,6 @@ def _first_byte(response: Any, size: int) -> int:
     elif "html" not in headers.get("Content-Type", ""):
         return 0
     raise ConnectionError(f"the server sent something other than the file of {size} bytes")
-
-
-@contextmanager
-def _streamed(address: str, headers: Mapping[str, str]) -> Iterator[tuple[Any, Iterator[bytes]]]:
-    """Open an answer and its body with the hub's client, which keeps the token from other hosts."""
-    client: Any = get_session()
-    if callable(client.stream):
-        with client.stream("GET", address, headers=headers, timeout=TIMEOUT_S) as response:
-            yield response, response.iter_raw()
-    else:  # before version 1.0, the hub's client is that of requests
-        with client.get(address, headers=headers, timeout=TIMEOUT_S, stream=True) as response:
-            response.raw.enforce_content_length = False  # else a cut loses the bytes of its last chunk
-            yield response, response.iter_content(MEGABYTE)
 
 
 @contextmanager

@@ -198,9 +198,9 @@ def _video_of_image(image: str, video: Any) -> str:
 
 
 def _empty_frames(stored: Any) -> Iterator[Label]:
-    """The frames that a person marked as negative. Older releases of sleap-io do not know that mark."""
+    """The frames that a person marked as negative."""
     for frame, video, image in _frames(stored):
-        if getattr(frame, "is_negative", False) and not frame.has_user_instances:
+        if frame.is_negative and not frame.has_user_instances:
             yield Label("", int(frame.frame_idx), nan, nan, "", Provenance.OCCLUDED, video=video, image=image)
 
 
