@@ -23,7 +23,8 @@ class OneLineParser(argparse.ArgumentParser):
     """
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter} | options)
+        options.setdefault("formatter_class", argparse.RawDescriptionHelpFormatter)
+        super().__init__(**options)
         self.register("type", float, decimal)
         self._negative_number_matcher = re.compile(r"-[.,]?\d")  # -12,5 is a value, not an option
 

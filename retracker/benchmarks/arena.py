@@ -1,6 +1,7 @@
 """Rendered swarms, balls, animals and walkers, scored like users' own videos. It needs no files."""
 
 from collections.abc import Sequence
+from typing import Any
 
 from retracker.benchmarks.watched import RULES, Frames, LabelledVideo, WatchedBenchmark
 from retracker.data.arena import Arena
@@ -42,4 +43,5 @@ class ArenaVal(WatchedBenchmark):
         clip = self.datasets[kind][number]
         num_frames, channels, height, width = clip.video.shape
         video = Frames(FrameArray(clip.video), (num_frames, channels, height, width))
-        return LabelledVideo(**vars(clip) | {"video": video}, tolerance=TOLERANCE, weight=1.0)
+        fields: dict[str, Any] = vars(clip) | {"video": video}
+        return LabelledVideo(**fields, tolerance=TOLERANCE, weight=1.0)

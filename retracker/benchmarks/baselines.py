@@ -131,7 +131,7 @@ class LucasKanadeStream(PointStream):
 
     def step(self, frame: UInt8[Tensor, "3 H W"]) -> FrameTracks:
         t, grey = self._time, opencv_grey(frame)
-        for last in np.intersect1d(self._last_visible, list(self._frames)):
+        for last in np.intersect1d(self._last_visible, list(self._frames)).tolist():
             chosen = np.flatnonzero(self._last_visible == last)
             xy, source = self._xy[chosen], self._frames[last]
             moved, good = _align(source, grey, xy, self.settings)

@@ -100,7 +100,7 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
         inside = ((tracks >= 0) & (tracks <= last)).all(-1)
         visible = (stored[..., 2] > 0.5) & located & inside
         often = visible.sum(0) > RARELY
-        visible, located, tracks = (part[:, often] for part in (visible, located, tracks))
+        visible, located, tracks = visible[:, often], located[:, often], tracks[:, often]
         return self.first_frame_clip(index, video, torch.from_numpy(tracks), visible=visible, located=located)
 
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:

@@ -11,7 +11,7 @@ counts as 0.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import torch
@@ -102,7 +102,7 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         outside, occluded = (torch.from_numpy(masks[name]) for name in ("out_of_view", "occluded"))
         beside = tracks.new_tensor([-video.shape[-1], -video.shape[-2]])
         placed = torch.where((outside & ~clip.located)[..., None], beside, tracks)
-        return EgoClip(**vars(clip) | {"tracks": placed}, out_of_view=outside, occluded=occluded)
+        return EgoClip(**vars(replace(clip, tracks=placed)), out_of_view=outside, occluded=occluded)
 
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:
         """Shares in [0, 1] and an error in px."""

@@ -32,7 +32,7 @@ def jit(function: Callable) -> Callable:
     No index is checked.
     """
     function = unwrap(function)  # without a type checker's wrapper
-    options = OPTIONS | {"no_cfunc_wrapper": True}
+    options: dict[str, Any] = OPTIONS | {"no_cfunc_wrapper": True}
     compiled: Any = numba.njit(function, **options)
     compiled._cache = KernelCache(function)
     return compiled
@@ -43,7 +43,8 @@ def inline(function: Callable) -> Callable:
 
     It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
     """
-    options = OPTIONS | {"forceinline": True, "no_cpython_wrapper": True, "no_cfunc_wrapper": True}
+    no_wrappers = {"no_cpython_wrapper": True, "no_cfunc_wrapper": True}
+    options: dict[str, Any] = OPTIONS | no_wrappers | {"forceinline": True}
     compiled: Any = numba.njit(unwrap(function), **options)
     if can_compile():
         # Else it is compiled again for each constant that it is given; inlining specialises it anyway.

@@ -20,7 +20,7 @@ def image_of(frame: UInt8[Tensor, "3 H W"]) -> Image:
 def cut(image: Image, pose: Pose, size: Size, sources: Complex[np.ndarray, "h w"] | None = None) -> Image:
     """The crop at a pose; beyond the frame its border is repeated. ``sources``: what each pixel shows."""
     height, width = size
-    radius = hypot(height, width) / 2 if sources is None else abs(sources).max()
+    radius = hypot(height, width) / 2 if sources is None else float(abs(sources).max())
     part, place = surroundings(image, pose, radius)
     centre = place.to_crop(pose.centre) - (0.5 + 0.5j)  # OpenCV counts from the centre of the first pixel
     turn = pose.turn / place.turn

@@ -42,4 +42,5 @@ class DetectorModule(NetModule):
         maps = net(batch.video[:, 0])
         with torch.autocast(self.device.type, enabled=False):
             cells = (batch.tracks[:, 0] - maps.offset) / maps.stride
-            return maps, *self.loss(maps.parts, maps.centres, cells, batch)
+            loss, terms = self.loss(maps.parts, maps.centres, cells, batch)
+        return maps, loss, terms

@@ -103,7 +103,7 @@ def cut(frame: Image, xy: Vector, zoom: float) -> Image:
 
 def stage(place: Place, rng: Generator) -> Departure:
     """Let one of the ``EVENTS`` happen at a place."""
-    event = rng.choice(list(EVENTS), p=list(EVENTS.values()))
+    event = str(rng.choice(list(EVENTS), p=list(EVENTS.values())))
     first, later = grounds((place.first, place.later), rng)
     opacity = np.zeros_like(first)
     if event == "a body passes":

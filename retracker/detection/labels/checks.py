@@ -37,7 +37,7 @@ TWINS = Kind(
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     """The labels without the parts that have none, with remarks. Raises ValueError if they are too few."""
     has_label = np.array([np.isfinite(frame.points[..., 0]) for frame in labels.frames])  # F A P
-    needed = min(2, has_label.any((0, 1)).sum())  # for a pose
+    needed = min(2, int(has_label.any((0, 1)).sum()))  # for a pose
     is_known = has_label & (has_label.sum(-1, keepdims=True) >= needed)
     if (num_posed := is_known.any((1, 2)).sum()) < MIN_FRAMES:
         kind = "labelled frames" if needed < 2 else "frames with two or more labels on an animal"
