@@ -46,7 +46,8 @@ EDITS = {
     "constant of the refiner": (refiner, "PEAK_SHARPNESS", 0.0),
     "constant of the backbone": (xfeat, "COARSE_NORM", 0.1),
     "operator": after(ops, "peak_features", torch.zeros_like),
-    "inside an operator": after(ops, "interpolate_windows", lambda cells: cells.flip(2)),
+    # A mild edit: mirrored windows mislead the refiner so much that rounding decides where a point ends.
+    "inside an operator": after(ops, "interpolate_windows", lambda cells: cells / 2),
 }
 
 
