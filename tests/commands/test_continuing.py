@@ -1,10 +1,12 @@
 """``retracker track`` loses no work: it goes on where it stopped, and replaces nothing that is worth more."""
 
 import errno
+import io
 import os
 import shutil
 import signal
 import sys
+from contextlib import redirect_stdout
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -133,9 +135,11 @@ def test_a_closed_terminal_stops_a_run_unless_it_is_under_nohup(run, steps, hand
     assert RESULT.exists()
 
 
-def test_a_closed_pipe_does_not_cost_the_tracks(run, monkeypatch):
-    monkeypatch.setattr("sys.stdout", Mock(encoding="utf-8", write=Mock(side_effect=BrokenPipeError)))
-    assert run(f"{QUICK} --save npz") == 0 and RESULT.exists()
+def test_a_closed_pipe_does_not_cost_the_tracks(run):
+    reader, writer = os.pipe()
+    os.close(reader)
+    with io.TextIOWrapper(io.FileIO(writer, "w"), "utf-8", write_through=True) as pipe, redirect_stdout(pipe):
+        assert run(f"{QUICK} --save npz") == 0 and RESULT.exists()
 
 
 def test_an_unfinished_run_leaves_a_finished_result_as_it_is(run, steps):

@@ -91,6 +91,15 @@ def test_ranks_workers_and_restarts_read_the_same_stream(tree, alone, step, rank
         first += 2 * world_size
 
 
+def test_workers_read_a_dataset_that_cannot_be_pickled():
+    class OfAScript(Synthetic):
+        pass
+
+    train = {"clips": OfAScript(9, "easy", 3, 5, 32, 0)}
+    forked, alone = (next(iter(data_module(train, num_workers=n).train_dataloader())) for n in (1, 0))
+    assert same(forked, alone)
+
+
 def test_workers_that_are_spawned_read_the_same_stream(tree, alone):
     stream = mixed(tree).stream
     loader = DataLoader(stream, sampler=[0], num_workers=1, multiprocessing_context="spawn", collate_fn=list)

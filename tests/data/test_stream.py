@@ -19,7 +19,7 @@ from retracker.data.appearance import Colour
 from retracker.data.augment import Augment, Flip, Reverse
 from retracker.data.recordings import NoUsablePoints, Recordings, labelled_clip
 from retracker.data.stream import CorruptSample, Pairing, Scenes, TrainingStream, Window, as_source, too_many
-from retracker.host import DataFault
+from retracker.host import DataFault, worker_start_method
 
 AUGMENT = Augment([Flip(0.5, 0.5), Reverse(0.5), Colour(0.2, 0.2, 0.3, 0, 0, 0.1, 0, 0)])
 WINDOW = Window(num_frames=4, strides=[1, 2], scene_balance=0)
@@ -110,7 +110,8 @@ def test_a_corrupt_sample_is_named_counted_and_replaced_the_same_way_every_time(
     with pytest.warns(UserWarning, match=rf"disk\[{hit}\].*cut off"):
         one = mixture[5]
     assert same(one, mix({"disk": Clips(bad=[hit])})[5]) and one.name != mix({"disk": Clips()})[5].name
-    list(DataLoader(mixture, sampler=[5, 3, 5, 4], num_workers=2, collate_fn=len))
+    workers = {"num_workers": 2, "multiprocessing_context": worker_start_method()}
+    list(DataLoader(mixture, sampler=[5, 3, 5, 4], collate_fn=len, **workers))
     (corrupt,), (drawn,) = mixture.faults.corrupt, mixture.faults.drawn  # over all workers
     assert corrupt >= 3 and drawn == 5 + corrupt
     said = f"{corrupt} of {drawn} of disk; the first: disk[{hit}]: clip {hit} is cut"

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from retracker.media.series import find_series, order_listed
 
-pytestmark = pytest.mark.filterwarnings("error")
+# Hypothesis looks for what holds its generator, and cannot see it: conftest.py has frozen those objects.
+pytestmark = pytest.mark.filterwarnings("error", "ignore:It looks like `register_random`")
 quick = settings(max_examples=60, derandomize=True, deadline=None, database=None)
 words = st.text("abcxyzÄöé細胞 _()#", max_size=6)
 
