@@ -32,6 +32,7 @@ LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEI
 # Files that belong to a higher box than their folder.
 GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
 LAZY = {"retracker", "retracker.__main__"}  # they import the others only on demand
+FORWARDS = {"retracker.media.track_files": "retracker.results"}  # on demand, for ``read_tracks`` alone
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -54,6 +55,11 @@ def imported_by_string(source: str) -> Iterator[str]:
             yield from (name.value for name in node.args[:1] if isinstance(name, ast.Constant))
 
 
+def imports_of(module: str, source: str) -> list[str]:
+    """All that a module imports, except what it only forwards to."""
+    return [*imported(source), *(name for name in imported_by_string(source) if name != FORWARDS.get(module))]
+
+
 def height_of(name):
     """The box of an imported name. ``retracker`` itself is on top: it offers names of all boxes."""
     top, _, rest = name.partition(".")
@@ -65,7 +71,7 @@ def height_of(name):
 def upward_imports(file, source):
     """What a file (its path in the package) imports from a box above its own."""
     own = GUESTS.get(file) or HEIGHTS[file.partition("/")[0].removesuffix(".py")]
-    names = [*imported(source), *imported_by_string(source)]
+    names = imports_of(f"retracker.{file.removesuffix('.py').replace('/', '.')}", source)
     return [f"{file} imports {name}" for name in names if height_of(name) > own]
 
 
@@ -130,7 +136,7 @@ def import_cycle(sources: dict[str, str]) -> list[str]:
     """A cycle among modules (their sources by name), in which each imports the next; empty if none."""
     graph = TopologicalSorter()
     for module in sources.keys() - LAZY:
-        for name in (*imported(sources[module]), *imported_by_string(sources[module])):
+        for name in imports_of(module, sources[module]):
             graph.add(module, *modules_behind(name, sources))
     try:
         graph.prepare()

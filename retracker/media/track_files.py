@@ -201,6 +201,12 @@ def read_track_file(path: str | Path) -> VideoTracks:
     raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
 
 
+def read_tracks(path: str | Path) -> VideoTracks:
+    """``retracker.read_tracks``, which the check of every release's stored files imports from here."""
+    result: VideoTracks = importlib.import_module("retracker.results").read_tracks(path)
+    return result
+
+
 def read_predicted(archive: Mapping[str, np.ndarray]) -> Float[Tensor, "M 3"] | None:
     """The queries and keyframes of an .npz that no person placed. Raises ValueError if they are damaged."""
     if "predicted" not in archive:
