@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from retracker.tracking.video import check, correct, track
     from retracker.types import Reason
 
-__version__ = "0.8.0.dev0"  # setup.py reads this line
+__version__ = "0.9.0.dev0"  # setup.py reads this line
 __all__ = [
     "doubtful_stretches",
     "exchange",
