@@ -64,9 +64,7 @@ def measure(folder: Path, detector: Path) -> str:
     def ask(path: str, body: object = None, method: str = "PUT") -> Any:
         data = None if body is None else json.dumps(body).encode()
         method = "GET" if body is None else method
-        request = urllib.request.Request(
-            f"{address}api/{path}", data, {"retracker-packed": "1"}, method=method
-        )
+        request = urllib.request.Request(f"{address}api/{path}", data, method=method)
         with urllib.request.urlopen(request) as reply:
             return json.load(reply) if "json" in reply.headers["content-type"] else reply.read()
 

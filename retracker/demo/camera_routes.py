@@ -40,17 +40,15 @@ class CameraRoutes:
         """Name the videos of this one's camera, and with ``apply`` give them its setup."""
         session, body = self._session(request), await json_body(request)
         settings = await run_in_threadpool(shared_settings, session)
-        named, of_any_size = str(body.get("named", "")), body.get("any_size") is True
-        others = await run_in_threadpool(self._cameras.alike, session, named, of_any_size=of_any_size)
+        others = await run_in_threadpool(self._cameras.alike, session, str(body.get("named", "")))
         if body.get("apply") is True:
-            give = self._cameras.share if body.get("whole") is True else self._cameras.copy_scale
-            await run_in_threadpool(give, session, others)
+            await run_in_threadpool(self._cameras.share, session, others)
         names = listed(one.video.name for one in others)
         return JSONResponse({"count": len(others), "names": names, "settings": settings})
 
     def detach(self, request: Request) -> Response:
         session = self._session(request)
-        return apply(request, session, lambda: self._cameras.detach(session))
+        return apply(session, lambda: self._cameras.detach(session))
 
     def place(self, request: Request) -> Response:
         self._cameras.place(self._session(request))
@@ -67,7 +65,7 @@ class CameraRoutes:
         session, numbers = self._session(request), (await json_body(request)).get("step")
         try:
             step = None if numbers is None else Placement.from_json(numbers)
-            return await run_in_threadpool(apply, request, session, lambda: self._cameras.drag(session, step))
+            return await run_in_threadpool(apply, session, lambda: self._cameras.drag(session, step))
         except UserError:
             raise
         except (ValueError, TypeError, OverflowError) as error:

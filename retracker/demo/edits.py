@@ -72,10 +72,6 @@ def exchange_animals(session: Session, body: Json) -> None:
     exchange(session, [integer(body, "point"), integer(body, "other")], integer(body, "t"))
 
 
-def toggle_hidden(session: Session, body: Json) -> None:
-    session.toggle_hidden(body["point"], integer(body, "t"))
-
-
 def answer_right(session: Session, body: Json) -> None:
     approve(session, integer(body, "t"), parts_of(body))
 
@@ -105,7 +101,6 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("DELETE", "/points/{point:number}"): lambda session, body: session.remove(body["point"]),
     ("PUT", "/points/{point:number}/name"): rename_point,
     ("PUT", "/points/{point:number}/wrong"): mark_wrong,
-    ("POST", "/points/{point:number}/hidden"): toggle_hidden,
     ("POST", "/review/right"): answer_right,
     ("POST", "/review/hidden"): answer_hidden,
     ("POST", "/review/touch"): answer_touch,
@@ -113,7 +108,6 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("POST", "/points/fixed"): fix_point,
     ("PUT", "/points/{point:number}/fixed"): fix_point,
     ("DELETE", "/points/{point:number}/fixed"): lambda session, body: session.release(body["point"]),
-    ("POST", "/confirm"): lambda session, body: session.confirm(integer(body, "t")),
     ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
     ("PUT", "/ruler"): set_ruler,
     ("PUT", "/measuring"): set_measuring,

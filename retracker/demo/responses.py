@@ -5,7 +5,6 @@ from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
 
-import numpy as np
 from starlette.background import BackgroundTask
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -16,33 +15,28 @@ from retracker.study.project.files import (
     colours_of,
     file_stem,
 )
-from retracker.study.project.points import UserError, packed_track, track_json
+from retracker.study.project.points import UserError, packed_track
 from retracker.study.project.session import Session
 
 
-def apply(request: Request, session: Session, edit: Callable[[], None], **more: str) -> Response:
+def apply(session: Session, edit: Callable[[], None], **more: str) -> Response:
     """Make an edit, and respond with what changed ``since`` the previous revision."""
     with session.lock:
         session.load()
         since = session.revision
         edit()
-        return JSONResponse({"since": since, **changes_json(request, session, since)} | more)
+        return JSONResponse({"since": since, **changes_json(session, since)} | more)
 
 
-def changes_json(request: Request, session: Session, since: int) -> Json:
+def changes_json(session: Session, since: int) -> Json:
     """The state of the work, with the tracks of only those points that changed after a revision."""
     changed, work = [], session.work
     for point in session.changed_since(since):
-        about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
+        about = {"id": point.key, "name": point.name, "anchors": point.anchors}
         about |= {"wrong": point.wrong, "kind": point.kind, "predicted": [one.t for one in point.predicted]}
         about |= {"individual": point.individual, "part": point.part}
         about |= {"occluded": sorted(point.occluded)}
-        if "retracker-packed" in request.headers:
-            changed.append(about | packed_track(point.track))
-        else:
-            frames = np.flatnonzero(point.track["known"])
-            about |= {"stale": np.flatnonzero(point.track["stale"]).tolist(), "t": frames.tolist()}
-            changed.append(about | track_json(point.track[frames]))
+        changed.append(about | packed_track(point.track))
     return {
         "order": list(work.points),
         "colours": colours_of(work),

@@ -40,7 +40,6 @@ from retracker.demo.responses import (
 )
 from retracker.demo.summary import SummaryRoutes
 from retracker.demo.worker import Worker
-from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
@@ -70,13 +69,11 @@ from retracker.study.project.folders import (
 )
 from retracker.study.project.opened_points import remark_on_names, remark_on_video
 from retracker.study.project.points import UserError, naming
-from retracker.study.project.project_file import Project, write_project
+from retracker.study.project.project_file import Project
 from retracker.study.project.saved_study import results_folder
-from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.workspace import Workspace
 from retracker.study.review.tracks import (
-    detected_result,
     is_result,
     open_labels,
     open_tracks,
@@ -168,7 +165,7 @@ class Demo:
         self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
         self._study = Study(self._workspace)
         self._cameras = Cameras(self._workspace)
-        self._worker = Worker(self.net, self.image_size, self._study.track_awaited)
+        self._worker = Worker(self.net, self.image_size)
 
     def _remove_unused_home(self, project: Path) -> None:
         if project.exists():
@@ -191,9 +188,6 @@ class Demo:
             ("POST", "/cancel"): self.cancel,
             ("GET", "/progress"): self.progress,
             ("GET", "/review"): lambda request: JSONResponse(review_json(self._session(request))),
-            ("POST", "/learn"): self.learn,
-            ("POST", "/detector"): self.apply_detector,
-            ("GET", "/proposals"): self.proposals,
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
@@ -215,6 +209,7 @@ class Demo:
             Route("/api/workspace/deeplabcut", self.download_labels),
             Route("/api/detector", lambda _: JSONResponse(self._learner.to_json())),
             Route("/api/detector", self.upload_detector, methods=["PUT"]),
+            Route("/api/detector/learn", self.learn, methods=["POST"]),
             Route("/api/detector/stop", self.stop_learning, methods=["POST"]),
             Route("/api/detector/file", self.download_detector),
             Route("/api/detector/picture", self.report_picture),
@@ -304,8 +299,6 @@ class Demo:
             return False
         if self._is_study:
             self._workspace.save_detector()
-        for session in () if self._is_study else self._sessions:
-            session.await_detector(self._workspace.detector)
         return True
 
     @property
@@ -316,7 +309,7 @@ class Demo:
         if self._is_study:
             self._study.track_unfinished()
         elif self._first is not None:
-            self._worker.start(self._sessions[self._first], backward=False)
+            self._study.track([self._sessions[self._first]])
 
     def overview(self, _: Request, **more: int) -> Response:
         autosave = self._autosave and self._autosave.to_json()
@@ -349,8 +342,7 @@ class Demo:
         """Track all videos, or ``only`` one, with the command's batch."""
         only = request.query_params.get("only")
         sessions = [self._sessions[only]] if only else list(self._sessions)
-        background = request.query_params.get("background") == "1"
-        return self.overview(request, num_started=self._study.track(sessions, background=background))
+        return self.overview(request, num_started=self._study.track(sessions))
 
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"
@@ -366,12 +358,9 @@ class Demo:
 
     def close_session(self, request: Request) -> Response:
         key = request.path_params["session"]
-        # The video it was started with and those that were edited stay, for pages that come back.
-        is_unused = key != self._first and key in self._sessions and not self._sessions[key].edited
-        if is_unused or request.query_params.get("discard") == "1":
-            if self._autosave and key in self._sessions:
-                self._autosave.keep_closed(self._sessions[key])
-            self._workspace.close_video(key)
+        if self._autosave and key in self._sessions:
+            self._autosave.keep_closed(self._sessions[key])
+        self._workspace.close_video(key)
         return JSONResponse({})
 
     def frame(self, request: Request) -> Response:
@@ -389,26 +378,22 @@ class Demo:
         session, body = self._session(request), await json_body(request) if has_body else {}
 
         def edited() -> Response:
-            # Programs that were written for 0.7.0 change the setup of one video at a time.
-            with self._cameras.editing(session, for_camera="retracker-camera" in request.headers):
-                return apply(request, session, lambda: edit(session, body | request.path_params))
+            with self._cameras.editing(session):
+                return apply(session, lambda: edit(session, body | request.path_params))
 
         return await run_in_threadpool(edited)
 
     async def load_points(self, request: Request) -> Response:
-        """Add the points of a table (t, x, y and perhaps name), or of saved tracks.
-
-        Of those, only the queries are taken, unless the request asks for ``tracks``.
-        """
-        session, wants_tracks = self._session(request), request.query_params.get("tracks") == "1"
-        max_mb = max(MAX_TABLE_MB, self.max_upload_mb) if wants_tracks else MAX_TABLE_MB
+        """Add the points of a table (t, x, y and perhaps name), or those of a result with their tracks."""
+        session = self._session(request)
+        max_mb = max(MAX_TABLE_MB, self.max_upload_mb)
         with TemporaryDirectory(dir=session.folder) as folder:
             path, name = await receive(request, Path(folder, "upload"), max_mb)
             ending = Path(name).suffix.lower()
             ending = ending if ending in ENDINGS and ending not in TEXTS else ".csv"
             path = path.rename(path.with_name(file_stem(name)[:MAX_STEM] + ending))  # readers look at it
             with naming(path, name):
-                if wants_tracks and is_result(path):
+                if is_result(path):
                     result = await run_in_threadpool(read_tracks, path)
                     add, edges = partial(open_tracks, session, result, name), result.edges
                     remarks = []
@@ -418,7 +403,7 @@ class Demo:
                     remarks = [labels.description, remark_on_names(labels, self._workspace.scheme)]
                 of_other = remark_on_video(path, name, session, self._workspace.sessions)
                 remark = "; ".join(filter(None, [of_other, *remarks]))
-                response = await run_in_threadpool(apply, request, session, add, remark=remark)
+                response = await run_in_threadpool(apply, session, add, remark=remark)
         self._workspace.include_skeleton(session, edges)
         return response
 
@@ -432,34 +417,25 @@ class Demo:
         return JSONResponse({})
 
     def cancel(self, request: Request) -> Response:
-        session = self._session(request)
-        session.job.cancel()
-        if self._study.stands_for(session):
-            self._study.cancel()
+        self._session(request).job.cancel()
         return JSONResponse({})
 
     def progress(self, request: Request) -> Response:
         session = self._session(request)
-        in_batch = self._study.progress_of(session)
-        return JSONResponse(progress_of(session, query_numbers(request, "since", 0)[0]) | in_batch)
+        self._workspace.refresh([session])
+        return JSONResponse(progress_of(session, query_numbers(request, "since", 0)[0]))
 
     async def learn(self, request: Request) -> Response:
-        session, body = self._session(request), await json_body(request)
-        sessions, scheme = iter([session]), Scheme()
-        if body.get("all") is True:
-            sessions, scheme = self._workspace.labelled(), self._workspace.scheme
+        """Learn the labels of all videos."""
+        body = await json_body(request)
         await run_in_threadpool(
             self._learner.start,
-            sessions,
-            scheme,
+            self._workspace.labelled(),
+            self._workspace.scheme,
             again=body.get("again") is True,
             renamed=self._workspace.renamed,
         )
         return JSONResponse(self._learner.to_json())
-
-    async def apply_detector(self, request: Request) -> Response:
-        """Have the next request to track apply the detector. The page asks ``detect_all`` instead."""
-        return await self.edit(lambda session, _: session.await_detector(self._workspace.detector), request)
 
     def stop_learning(self, _: Request) -> Response:
         self._learner.stop()
@@ -487,11 +463,6 @@ class Demo:
             raise UserError("the labels are drawn when learning begins", HTTPStatus.NOT_FOUND)
         return FileResponse(overview.sheet)
 
-    def proposals(self, request: Request) -> Response:
-        """The frames that are most worth labelling."""
-        result = detected_result(self._session(request))
-        return JSONResponse({"frames": propose(result)})
-
     def motion(self, request: Request) -> Response:
         """The curves of some points and of all angles, from the first chosen frame on; null where hidden."""
         session, keys = self._session(request), query_numbers(request, "points")[:MAX_CURVES]
@@ -500,8 +471,9 @@ class Demo:
         reply = {"unit": session.clip.scale(work.ruler).unit, "first": work.span.start}
         if measurement is None:
             return JSONResponse(reply | {"points": {}, "angles": []})
-        quantity, against = request.query_params.get("quantity"), request.query_params.get("against", TIME)
-        if quantity and (choice := fit_choice(request)):
+        quantity = request.query_params.get("quantity", "")
+        against = request.query_params.get("against", TIME)
+        if choice := fit_choice(request):
             reply["fit"] = fit_json(measurement, quantity, against, choice)
         return JSONResponse(reply | curves_json(measurement, keys, quantity, against))
 
@@ -547,9 +519,8 @@ class Demo:
         if not isinstance(body.get("settings"), dict):
             raise UserError("settings: expected an object")
         limit = self.max_upload_mb * 2**20 if body.get("film") is True else 0
-        save = self._workspace.save if body.get("all") is True else partial(write_project, session)
         with naming(session.clip.path, session.clip.name):
-            path, with_video = await run_in_threadpool(save, body["settings"], limit)
+            path, with_video = await run_in_threadpool(self._workspace.save, body["settings"], limit)
         return send_and_delete(path, session, SUFFIX, {"retracker-film": str(int(with_video))})
 
     async def load_project(self, request: Request) -> Response:
@@ -574,7 +545,7 @@ class Demo:
         self._workspace.refresh([session])
         with session.lock:
             clip = session.clip
-            state = changes_json(request, session, since) | {"session": key, "settings": session.settings}
+            state = changes_json(session, since) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
         video |= {"slowdown": clip.slowdown, "lacks_rate": clip.lacks_rate}

@@ -3,7 +3,7 @@
 import traceback
 from bisect import bisect
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from http import HTTPStatus
@@ -45,15 +45,8 @@ REACH, REACH_GROWTH = 32, 4
 class Worker:
     """Runs tracking jobs round-robin, a frame at a time; those that a page polls go first."""
 
-    def __init__(
-        self,
-        net: nn.Module,
-        image_size: int | None,
-        detect: Callable[[Session], Iterable[int]] = lambda _: (),
-    ) -> None:
-        """``detect`` gives the steps that apply the detector to a session that awaits it."""
+    def __init__(self, net: nn.Module, image_size: int | None) -> None:
         self._net, self._image_size = net, image_size
-        self._detect = detect
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tracking")
         self._jobs: list[Job] = []
         self._is_closed = False
@@ -69,15 +62,14 @@ class Worker:
                 raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
             segments = session.open_segments(backward=backward)
             span = session.work.span
-            is_open = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
-            detects = is_open or bool(session.work.awaited)
-            if not (segments or detects):
+            spreads = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
+            if not (segments or spreads):
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
             session.was_tracked = True
             session.touch(segment.key for segment in segments)
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        steps = self._steps(session, job, segments, backward=backward, check=check, detects=detects)
+        steps = self._steps(session, job, segments, backward=backward, check=check, spreads=spreads)
         self._executor.submit(self._take_turn, job, steps)
 
     def spread(self, session: Session) -> None:
@@ -137,7 +129,7 @@ class Worker:
         *,
         backward: bool,
         check: bool,
-        detects: bool,
+        spreads: bool,
     ) -> Iterator[int]:
         """The work of a session's job; yields the number of each frame that is done."""
         if not job.future.set_running_or_notify_cancel():  # the session may have its next job by now
@@ -147,8 +139,7 @@ class Worker:
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
                     yield from check_segments(session, tracked, *self._driver(session, tracked))
-                if detects and not job.stopped:  # last, since it fails without the detector
-                    yield from self._detect(session)
+                if spreads and not job.stopped:  # last, since it fails without the detector
                     finish_detected(session, self._net)
         finally:
             with session.lock:

@@ -4,6 +4,7 @@ import time
 from contextlib import ExitStack
 
 import pytest
+from packed_points import unpacked
 from small_net import small_net
 from street_clip import clip as clip  # a fixture
 
@@ -51,7 +52,7 @@ class Page:
     def ask(self, method, path="", status=200, **body):
         reply = self.client.request(method, self.url + path, json=body)
         assert reply.status_code == status, reply.text
-        return reply.json()
+        return unpacked(reply.json())
 
     def add(self, t, *points):
         return self.ask("POST", "/points", t=t, points=points)
@@ -68,6 +69,11 @@ class Page:
         while (progress := self.ask("GET", "/progress"))["condition"] in ("waiting", "running"):
             time.sleep(0.02)
         return progress
+
+    def learn(self, status=200, **body):
+        reply = self.client.post("/api/detector/learn", json=body)
+        assert reply.status_code == status, reply.text
+        return reply.json()
 
     def download(self, kind):
         path = self.folder / f"tracks.{kind}"

@@ -149,7 +149,7 @@ def test_hidden_leaves_confident_positions_doubtful_also_in_saved_tracks(opened,
 def test_a_hidden_label_settles_its_gap_but_no_position(opened, result):
     result.visible[5:30, 0] = False
     session = opened(result)
-    session.toggle_hidden(1, 20)
+    hide(session, 20, [1])
     assert asked(session) == [[(1, 30, 34)]]
 
 

@@ -7,6 +7,7 @@ import threading
 import numpy as np
 import pytest
 import torch
+from packed_points import unpacked
 
 import retracker
 from retracker.media.video import probe, write_video
@@ -101,7 +102,7 @@ def wait_for_points(page, count):
 
 
 def on_server(page):
-    return page.request.get(page.url.replace("#", "api/sessions/")).json()["changed"]
+    return unpacked(page.request.get(page.url.replace("#", "api/sessions/")).json())["changed"]
 
 
 def track(page):
@@ -706,6 +707,17 @@ def test_the_header_counts_the_videos_and_continues_tracking(page, address):
     wait(page, "#videos-tracked:text-is('1 of 3 tracked, 1 failed')")
     page.click("#videos button:text-is('Continue')")
     wait(page, "#toast:has-text('Tracking 2 videos')")
+
+
+def test_a_single_video_that_is_being_detected_opens_in_the_review(page, address):
+    study = page.request.get(f"{address}api/workspace").json()
+    study["videos"][0] |= {"condition": "running", "share": 0.5}
+    learner = page.request.get(f"{address}api/detector").json()
+    learner["detector"] = {"name": "a.safetensors", "points": ["nose"], "num_frames": 9, "report": None}
+    page.route("**/api/workspace", lambda route: route.fulfill(json=study))
+    page.route("**/api/detector", lambda route: route.fulfill(json=learner))
+    page.reload()
+    wait(page, 'body[data-step="review"]', "#video-list li:has-text('tracking, 50 %')")
 
 
 @pytest.mark.usefixtures("questioned")

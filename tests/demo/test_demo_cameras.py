@@ -59,7 +59,7 @@ def start(make_app, folder):
     @contextmanager
     def started():
         client = pytest.importorskip("starlette.testclient", reason="needs httpx").TestClient
-        with client(make_app(None, videos=folder), headers={"retracker-camera": "1"}) as connected:
+        with client(make_app(None, videos=folder)) as connected:
             yield Study(connected)
 
     return started
@@ -68,7 +68,7 @@ def start(make_app, folder):
 def set_up(study):
     study.ask(0, "PUT", "/ruler", **RULER)
     study.ask(0, "PUT", "/measuring", zones=[ZONE])
-    study.ask(0, "POST", "/camera", apply=True, whole=True, any_size=True)
+    study.ask(0, "POST", "/camera", apply=True)
 
 
 @pytest.fixture
@@ -129,7 +129,7 @@ def test_neither_a_change_nor_sharing_again_destroys_a_repair(study):
     study.ask(OTHER, "POST", "/camera/place")
     study.ask(OTHER, "POST", "/camera/drag", step=[1, 0, 10, -5])
     study.ask(0, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
-    study.ask(0, "POST", "/camera", apply=True, whole=True)
+    study.ask(0, "POST", "/camera", apply=True)
     assert (nest(study, OTHER), nest(study, SAME)) == ([170, 115, 30], [160, 120, 30])
     assert set(study.column("setup")) == {"1"} and study.table()["notes"][-1].endswith("by hand in 4.mp4.")
 
@@ -190,12 +190,8 @@ def test_without_placing_the_setup_follows_only_the_size(study):
     )
 
 
-@pytest.mark.parametrize("how", ["stop sharing", "a program for 0.7.0"])
-def test_one_video_can_have_a_setup_of_its_own(study, how):
-    if how == "stop sharing":
-        study.ask(SAME, "DELETE", "/camera")
-    else:
-        del study.client.headers["retracker-camera"]
+def test_one_video_can_have_a_setup_of_its_own(study):
+    study.ask(SAME, "DELETE", "/camera")
     study.ask(SAME, "PUT", "/measuring", fps=5)
     assert study.column("setup") == list("12111")
 

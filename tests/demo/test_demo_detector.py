@@ -15,6 +15,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 import torch
+from packed_points import unpacked
 
 import retracker
 from retracker import learning
@@ -89,14 +90,28 @@ def with_detector(page, path):
 
 def with_tracks(page, result):
     result.save(path := page.folder / "opened.npz")
-    url = f"{page.url}/points/table?name=a.npz&tracks=1"
+    url = f"{page.url}/points/table?name=a.npz"
     page.client.post(url, content=path.read_bytes()).raise_for_status()
     return page
 
 
+def start_detecting(page, status=200):
+    reply = page.client.post("/api/workspace/detect", params={"only": page.url.rpartition("/")[2]})
+    assert reply.status_code == status, reply.text
+    return reply.json()
+
+
+def videos_at_rest(client):
+    while True:
+        videos = client.get("/api/workspace").json()["videos"]
+        if all(video["condition"] not in ("waiting", "running") for video in videos):
+            return videos
+        time.sleep(0.05)
+
+
 def applied(page):
-    page.ask("POST", "/detector")
-    assert page.track()["condition"] == "done"
+    start_detecting(page)
+    assert {video["condition"] for video in videos_at_rest(page.client)} == {"done"}
     return page
 
 
@@ -118,7 +133,7 @@ def saved_project(page):
 
 
 def test_named_points_are_learnt_and_learnt_again_with_another_video(open_page, client, video, tmp_path):
-    labelled(open_page(video), LABELLED).ask("POST", "/learn")
+    labelled(open_page(video), LABELLED).learn()
     state = outcome(client)
     assert state["condition"] == "done", state
     assert "Fewer than 5 labels" in state["remarks"][0]
@@ -128,7 +143,7 @@ def test_named_points_are_learnt_and_learnt_again_with_another_video(open_page, 
     assert client.get("/api/detector/sheet").content.startswith(b"\x89PNG")
 
     (tmp_path / "day 2.mp4").write_bytes(video.read_bytes())
-    labelled(open_page(tmp_path / "day 2.mp4"), [11]).ask("POST", "/learn", again=True)
+    labelled(open_page(tmp_path / "day 2.mp4"), [11]).learn(again=True)
     assert outcome(client)["condition"] == "done"
     (tmp_path / "saved.safetensors").write_bytes(client.get("/api/detector/file").content)
     frames = retracker.read_detector(tmp_path / "saved.safetensors").learnt_frames
@@ -142,8 +157,8 @@ def test_single_corrections_and_hidden_points_of_all_videos_are_learnt_again(
     other = labelled(open_page(tmp_path / "day2.mp4"), LABELLED)
     tail = WALK[5, 0, 1]
     detected.correct(2, 5, [tail.real, tail.imag])
-    detected.ask("POST", "/points/1/hidden", t=7)
-    other.ask("POST", "/learn", again=True, all=True)
+    detected.ask("POST", "/review/hidden", t=7, parts=[[1, 7, 7]])
+    other.learn(again=True)
     assert outcome(other.client)["condition"] == "done"
     (tmp_path / "saved.safetensors").write_bytes(other.client.get("/api/detector/file").content)
     frames = retracker.read_detector(tmp_path / "saved.safetensors").learnt_frames
@@ -153,16 +168,17 @@ def test_single_corrections_and_hidden_points_of_all_videos_are_learnt_again(
 def test_all_videos_are_detected_and_a_dark_one_is_named(detected, open_page, client, tmp_path):
     dark = open_page(write_video(tmp_path / "dark.mp4", [render(frame) // 5 for frame in WALK]))
     client.post("/api/workspace/detect").raise_for_status()
-    assert [page.wait()["frames_tracked"] for page in (detected, dark)] == [12, 12]
-    videos = client.get("/api/workspace").json()["videos"]
+    videos = videos_at_rest(client)
+    assert [len(page.ask("GET")["changed"][0]["t"]) for page in (detected, dark)] == [12, 12]
     assert ["darker" in video["warning"] for video in videos] == [False, True]
 
 
-def test_more_frames_are_those_that_the_detector_doubts_and_none_comes_twice(detected, client):
+@pytest.mark.usefixtures("detected")
+def test_more_frames_are_those_that_the_detector_doubts_and_none_comes_twice(client, expected):
     first, second = (
         client.post("/api/workspace/suggestions", json={"count": 5}).json()["videos"][0] for _ in range(2)
     )
-    assert {frame["t"] for frame in first["frames"]} >= set(detected.ask("GET", "/proposals")["frames"])
+    assert {frame["t"] for frame in first["frames"]} >= set(retracker.propose(expected))
     assert len(second["frames"]) == 10
 
 
@@ -170,8 +186,7 @@ def test_more_frames_are_those_that_the_detector_doubts_and_none_comes_twice(det
 def pair(detected, client):
     """The tracks of two animals, which were named after learning."""
     client.put("/api/workspace/scheme", json={"animals": ["ann", "bob"], "look_alike": True})
-    detected.ask("POST", "/detector")
-    detected.track()
+    applied(detected)
     tracks = detected.tracks().tracks
     assert (tracks[:, :4] != tracks[:, 4:]).any()
     return tracks
@@ -205,16 +220,14 @@ def test_the_detector_can_be_applied_while_learning_collects_the_labels(detector
 
 def test_an_exchange_outlasts_applying_the_same_detector_again(detected, pair):
     detected.ask("POST", "/exchange", point=1, other=5, t=6)
-    detected.ask("POST", "/detector")
-    detected.track()
+    applied(detected)
     torch.testing.assert_close(detected.tracks().tracks[6:, 4:], pair[6:, :4])
 
 
 def test_a_renamed_part_is_renamed_in_the_detector(detected, client):
     parts = ("snout", *PARTS[1:])
     client.put("/api/workspace/scheme", json={"parts": parts})
-    detected.ask("POST", "/detector")
-    assert detected.tracks().names == parts
+    assert applied(detected).tracks().names == parts
 
 
 def test_animals_that_look_alike_may_be_labelled_in_any_order(pair, open_page, video):
@@ -222,14 +235,14 @@ def test_animals_that_look_alike_may_be_labelled_in_any_order(pair, open_page, v
     for t, animals in ((0, ("ann", "bob")), (11, ("bob", "ann"))):
         names = [f"{animal}_{part}" for animal in animals for part in PARTS]
         page.ask("PUT", "/labels", t=t, answers=dict(zip(names, inside[t].tolist(), strict=True)))
-    page.ask("POST", "/detector")
-    page.track()
+    applied(page).client.post(f"{page.url}/track", json={})
+    page.wait()
     torch.testing.assert_close(page.tracks().tracks[[0, 11]], inside[[0, 11]])
 
 
 def test_a_project_holds_its_detector(detected, client, make_app, video):
     project = video.with_suffix(".retracker")
-    project.write_bytes(client.post(f"{detected.url}/project", json={"settings": {}, "all": True}).content)
+    project.write_bytes(client.post(f"{detected.url}/project", json={"settings": {}}).content)
     with pytest.importorskip("starlette.testclient").TestClient(make_app(None, saved=project)) as other:
         assert other.get("/api/detector").json() == client.get("/api/detector").json()
 
@@ -257,7 +270,7 @@ def test_parts_are_not_renamed_while_they_are_learnt(open_page, client, video, m
     monkeypatch.setattr(learning, "learn_in", learn_in)
     client.put("/api/workspace/scheme", json={"parts": PARTS})
     page = labelled(open_page(video), LABELLED)
-    page.ask("POST", "/learn", all=True)
+    page.learn()
     reply = client.put("/api/workspace/scheme", json={"parts": ("snout", *PARTS[1:])})
     ended.set()
     assert "is being learnt" in reply.json()["error"]
@@ -270,10 +283,10 @@ def test_the_labels_of_a_closed_video_are_not_learnt_again(
     learn_in = Mock(return_value=(retracker.read_detector(detector_file), tmp_path))
     monkeypatch.setattr(learning, "learn_in", learn_in)
     kept, closed = labelled(open_page(video), [3]), labelled(open_page(video), [6])
-    kept.ask("POST", "/learn", all=True)
+    kept.learn()
     outcome(client)
-    closed.ask("DELETE", "?discard=1")
-    kept.ask("POST", "/learn", again=True, all=True)
+    closed.ask("DELETE")
+    kept.learn(again=True)
     outcome(client)
     assert [{label.frame for label in call.args[1]} for call in learn_in.call_args_list] == [{3, 6}, {3}]
 
@@ -296,7 +309,7 @@ def test_the_individuals_of_a_file_stay_with_its_points(page):
 
 def test_learning_can_be_stopped(open_page, client, video):
     page = labelled(open_page(video), LABELLED)
-    page.ask("POST", "/learn")
+    page.learn()
     client.post("/api/detector/stop")
     state = outcome(client)
     assert (state["condition"], state["detector"]) == ("stopped", None)
@@ -304,20 +317,19 @@ def test_learning_can_be_stopped(open_page, client, video):
 
 def test_what_is_missing_is_said(open_page, client, video):
     page = open_page(video)
-    assert "no labels" in page.ask("POST", "/learn", 400)["error"]
-    assert "no detector yet" in page.ask("POST", "/detector", 409)["error"]
+    assert "no labels" in page.learn(400)["error"]
+    assert "no detector yet" in start_detecting(page, 409)["error"]
     refusal = client.put("/api/detector?name=a.safetensors", content=b"text").json()["error"]
     assert refusal.startswith("a.safetensors: not a whole safetensors file")
-    labelled(page, [0]).ask("POST", "/learn")
+    labelled(page, [0]).learn()
     assert outcome(client)["error"].startswith("too few labels")
 
 
-def test_tracks_and_proposals_are_those_of_python(undetected, expected):
+def test_tracks_are_those_of_python(undetected, expected):
     detected = applied(undetected)
     result = detected.tracks()
     assert (result.names, result.queries, result.keyframes) == (PARTS, None, None)
     torch.testing.assert_close(result.tracks, expected.tracks)
-    assert detected.ask("GET", "/proposals")["frames"] == retracker.propose(expected)
     assert detected.ask("GET", "/review")["count"] > 0
 
 
@@ -346,31 +358,21 @@ def test_keyframes_count_in_the_video_when_only_some_frames_are_chosen(detected)
 
 def test_the_whole_video_is_detected_when_only_some_frames_are_chosen(undetected):
     undetected.ask("PUT", "/span", first=4, last=9)
-    undetected.ask("POST", "/detector")
-    assert undetected.track()["frames_tracked"] == 12
+    assert applied(undetected).ask("GET")["changed"][0]["t"] == list(range(12))
 
 
-def test_a_cancelled_detection_goes_on_with_the_next_request_to_track(undetected, expected):
-    undetected.ask("POST", "/detector")
-    undetected.ask("POST", "/track")
-    while undetected.ask("GET", "/progress")["activity"] != "detecting":
-        time.sleep(0.02)
-    undetected.ask("POST", "/cancel")
-    assert undetected.wait()["condition"] == "cancelled"
+def test_a_cancelled_detection_goes_on_when_it_is_applied_again(undetected, client, expected):
+    start_detecting(undetected)
+    client.post("/api/workspace/cancel").raise_for_status()
+    assert videos_at_rest(client)[0]["condition"] == "cancelled"
     assert not any(point["t"] for point in undetected.ask("GET")["changed"])
-    undetected.track()
-    torch.testing.assert_close(undetected.tracks().tracks, expected.tracks)
+    torch.testing.assert_close(applied(undetected).tracks().tracks, expected.tracks)
 
 
-@pytest.mark.usefixtures("undetected")
-def test_a_video_waits_for_the_batch_of_another(open_page, client, video, expected):
-    client.post("/api/workspace/detect?background=1").raise_for_status()
-    torch.testing.assert_close(applied(open_page(video)).tracks().tracks, expected.tracks)
-
-
-def test_clicked_points_are_tracked_with_the_detector(undetected):
+def test_clicked_points_are_tracked_beside_those_of_the_detector(undetected):
     undetected.add(0, [40, 40])
-    assert [len(point["t"]) for point in applied(undetected).ask("GET")["changed"]] == [12] * 5
+    applied(undetected).track()
+    assert [len(point["t"]) for point in undetected.ask("GET")["changed"]] == [12] * 5
 
 
 def test_a_part_that_was_added_after_learning_does_not_fail_tracking(detected, client):
@@ -379,18 +381,8 @@ def test_a_part_that_was_added_after_learning_does_not_fail_tracking(detected, c
     assert detected.track()["condition"] == "done"
 
 
-@pytest.mark.parametrize("is_kept", [True, False])
-def test_applying_the_detector_again_replaces_opened_tracks(
-    make_app, open_page, video, detector_file, expected, tmp_path, is_kept
-):
-    app = make_app(None, save_in=tmp_path if is_kept else None)
-    with pytest.importorskip("starlette.testclient").TestClient(app) as client:
-        page = applied(with_detector(open_page(video, client), detector_file))
-        with_tracks(page, replace(expected, tracks=expected.tracks + 1))
-        torch.testing.assert_close(applied(page).tracks().tracks, expected.tracks)
-
-
-def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(detected, open_page):
+def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(open_page, video, expected):
+    detected = with_tracks(open_page(video), expected)
     detected.correct(2, 5, [50, 60])
     before, project = detected.tracks(), saved_project(detected)
     with zipfile.ZipFile(project) as archive:
@@ -408,7 +400,7 @@ def test_saved_tracks_of_a_detector_get_no_keyframes(detected, open_page, video,
     result = retracker.read_tracks(path)
     replace(result, visible=torch.full_like(result.visible, has_found), reason=None).save(path)
     page, content = open_page(video), path.read_bytes()
-    reply = page.client.post(f"{page.url}/points/table?name=a.npz&tracks=1", content=content).json()
+    reply = page.client.post(f"{page.url}/points/table?name=a.npz", content=content).json()
     assert [(point["kind"], point["anchors"]) for point in reply["changed"]] == [("detected", [])] * 4
 
 
@@ -420,34 +412,12 @@ def test_a_correction_of_opened_tracks_does_not_bring_back_the_earlier_detector(
     assert torch.equal(detected.tracks().tracks[:, 0], other.tracks[:, 0])
 
 
-def test_a_detector_that_was_undone_before_tracking_is_not_applied(detected):
-    detected.ask("POST", "/detector")
-    detected.ask("POST", "/undo")
-    detected.correct(2, 5, [50, 60])
-    assert detected.track()["frames_tracked"] == 0
-
-
-def test_confirming_a_frame_labels_the_visible_named_points(page, tmp_path):
-    confidence = torch.tensor([[1.0, 1.0, 1.0]] + [[0.9, 0.1, 0.9]] * 5)
-    tracks = torch.full((6, 3, 2), 40.0)
-    retracker.TrackResult(
-        tracks=tracks, visible=confidence > 0.5, confidence=confidence, names=("a", "b", "")
-    ).save(tmp_path / "a.npz")
-    page.client.post(
-        f"{page.url}/points/table?name=a.npz&tracks=1", content=(tmp_path / "a.npz").read_bytes()
-    )
-    [point] = page.ask("POST", "/confirm", t=3)["changed"]
-    assert point["name"] == "a"
-    np.testing.assert_equal(point["anchors"], [[0, 40, 40], [3, 40, 40]])
-
-
 def test_a_detector_from_the_command_line_is_applied_at_once(make_app, video, detector_file):
     app = make_app(None, open_clip(video, video.name), detector_file=detector_file)
     with pytest.importorskip("starlette.testclient").TestClient(app) as client:
         url = f"/api/sessions/{client.get('/api/hello').json()['session']}"
-        while client.get(f"{url}/progress").json()["condition"] in ("waiting", "running"):
-            time.sleep(0.02)
-        assert [len(point["t"]) for point in client.get(url).json()["changed"]] == [12] * 4
+        videos_at_rest(client)
+        assert [len(point["t"]) for point in unpacked(client.get(url).json())["changed"]] == [12] * 4
 
 
 def test_labels_of_the_page_go_to_the_animals_of_the_earlier_detector(video, detector_file, tmp_path):

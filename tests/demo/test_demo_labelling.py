@@ -51,9 +51,7 @@ def answers(page):
 
 def load_tracks(page, result):
     result.save(path := page.folder / "a.npz")
-    page.client.post(
-        f"{page.url}/points/table?name=a.npz&tracks=1", content=path.read_bytes()
-    ).raise_for_status()
+    page.client.post(f"{page.url}/points/table?name=a.npz", content=path.read_bytes()).raise_for_status()
 
 
 @pytest.fixture
@@ -77,7 +75,7 @@ def two_videos(client, open_page, clip):
 
 
 def saved(page, *, with_videos):
-    reply = page.client.post(f"{page.url}/project", json={"settings": {}, "film": with_videos, "all": True})
+    reply = page.client.post(f"{page.url}/project", json={"settings": {}, "film": with_videos})
     (page.folder / "all.retracker").write_bytes(reply.raise_for_status().content)
     return page.folder / "all.retracker"
 
@@ -434,8 +432,7 @@ def learnt_frames(monkeypatch):
         raise InterruptedError
 
     def press_learn(client):
-        key = client.get("/api/hello").json()["session"]
-        client.post(f"/api/sessions/{key}/learn", json={"all": True}).raise_for_status()
+        client.post("/api/detector/learn", json={}).raise_for_status()
         return read_labelled_frames([given.get(timeout=60)])
 
     monkeypatch.setattr("retracker.learning.learn_in", learn_in)
@@ -479,7 +476,7 @@ def test_really_hidden_settles_a_gap_until_it_is_undone(page):
     load_tracks(
         page, TrackResult(tracks=torch.full((6, 1, 2), 40.0), visible=confidence > 0.5, confidence=confidence)
     )
-    page.ask("POST", "/points/1/hidden", t=3)
+    page.ask("POST", "/review/hidden", t=3, parts=[[1, 3, 3]])
     assert page.ask("GET", "/review")["count"] == 0
     page.ask("POST", "/undo")
     assert page.ask("GET", "/review")["count"] == 1

@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
+from packed_points import unpacked
 
 from retracker.commands.demo import files_to_open
 from retracker.demo import worker
@@ -43,7 +44,7 @@ def finished():
 def give(page, tmp_path):
     def send(result, ending=".npz"):
         result.save(path := tmp_path / f"given{ending}")
-        query = {"name": path.name, "tracks": 1}
+        query = {"name": path.name}
         return page.client.post(f"{page.url}/points/table", params=query, content=path.read_bytes())
 
     return send
@@ -87,14 +88,14 @@ def test_a_table_invents_no_position_for_a_point_that_has_none(page):
     page.add(5, [40, 30])
     page.ask("PUT", "/span", first=0, last=3)
     table = page.download("csv").read_bytes()
-    reply = page.client.post(f"{page.url}/points/table?name=a.csv&tracks=1", content=table).json()
+    reply = page.client.post(f"{page.url}/points/table?name=a.csv", content=table).json()
     assert [point["anchors"] for point in reply["changed"]] == [[[0, 20, 30]]]
 
 
 def test_a_fixed_point_of_a_table_has_one_keyframe(page):
     page.ask("POST", "/points/fixed", t=2, xy=[20, 30])
     table = page.download("csv").read_bytes()
-    reply = page.client.post(f"{page.url}/points/table?name=a.csv&tracks=1", content=table).json()
+    reply = page.client.post(f"{page.url}/points/table?name=a.csv", content=table).json()
     assert [point["anchors"] for point in reply["changed"]] == [[[0, 20, 30]]]
 
 
@@ -195,7 +196,7 @@ def test_the_server_starts_with_saved_work(make_app, page, give, finished, clip,
     if kind == "project without video":
         (tmp_path / clip.name).write_bytes(clip.read_bytes())
     with type(page.client)(make_app(None, opened, saved)) as client:
-        state = client.get(f"/api/sessions/{client.get('/api/hello').json()['session']}").json()
+        state = unpacked(client.get(f"/api/sessions/{client.get('/api/hello').json()['session']}").json())
     assert [(point["name"], len(point["t"])) for point in state["changed"]] == [("ear", T), ("tail", T)]
 
 
@@ -215,10 +216,10 @@ def placed_frames(page):
 
 def test_imported_predictions_are_no_labels_until_a_person_moves_or_confirms_them(page):
     upload(page, "a.csv", "scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n2,5.5,6,0.9\n")
-    assert "there are no labels" in page.ask("POST", "/learn", 400)["error"]
+    assert "there are no labels" in page.learn(400)["error"]
     assert page.correct(1, 4, [9, 9])["predicted"] == [2]
     assert placed_frames(page) == {4}
-    page.ask("POST", "/confirm", t=2)
+    page.ask("POST", "/review/right", t=2, parts=[[1, 2, 2]])
     assert placed_frames(page) == {2, 4}
     page.ask("POST", "/undo")
     assert placed_frames(page) == {4}
@@ -258,7 +259,7 @@ def test_an_npz_of_labels_opens_as_labels(page, finished):
     path, visible = page.folder / "labels.npz", np.zeros((T, 2), bool)
     visible[[1, 4]] = True
     np.savez(path, tracks=finished.tracks.numpy(), visible=visible, names=finished.names)
-    query = {"name": path.name, "tracks": 1}
+    query = {"name": path.name}
     page.client.post(f"{page.url}/points/table", params=query, content=path.read_bytes()).raise_for_status()
     assert placed_frames(page) == {1, 4}
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from packed_points import unpacked
 from PIL import Image
 
 from retracker.media.video import read_frames, write_video
@@ -175,7 +176,6 @@ def test_of_too_many_sessions_an_unedited_one_is_closed(client, open_page, clip,
     edited, oldest, *others = (open_page(clip) for _ in range(8))
     edited.add(0, [1, 2])
     edited.ask("DELETE", "/points")  # which can be undone
-    edited.ask("DELETE")  # another page may show it still
     for page in others:
         page.ask("GET")
     newest = open_page(clip)
@@ -193,7 +193,6 @@ def test_the_video_that_the_server_was_started_with_stays_and_nothing_is_left(ma
     with pytest.importorskip("starlette.testclient").TestClient(app) as client:
         first = client.get("/api/hello").json()["session"]
         upload(client, clip.read_bytes())
-        assert client.delete(f"/api/sessions/{first}").status_code == 200
         assert client.get("/api/hello").json()["session"] == first
         assert client.get(f"/api/sessions/{first}").json()["name"] == "street.mp4"
     assert list(work.iterdir()) == []
@@ -232,20 +231,13 @@ def work_of(state):
 
 def test_a_project_brings_back_all_that_was_done(page, save, tmp_path):
     for video in (True, False):  # without it, the open video serves
-        state = upload(page.client, save(video=video), "street.retracker").json()
+        state = unpacked(upload(page.client, save(video=video), "street.retracker").json())
         assert work_of(state) == work_of(page.ask("GET")) and not state["undo"]
         assert (state["name"], state["settings"]) == ("street.mp4", SETTINGS)
         added = page.client.post(f"/api/sessions/{state['session']}/points", json={"t": 0, "grid": 1})
         assert added.json()["order"] == [1, 2, 3]
     tracks = read_tracks(zipfile.ZipFile(io.BytesIO(save(video=False))).extract("tracks.npz", tmp_path))
     assert tracks.names == ("left <knee>", "") and tracks.tracks.shape == (6, 2, 2)
-
-
-def test_a_project_that_was_only_tracked_stays_when_its_page_goes(page, save):
-    url = f"/api/sessions/{upload(page.client, save(video=True), 'street.retracker').json()['session']}"
-    assert page.client.post(f"{url}/track", json={}).is_success
-    page.client.delete(url)
-    assert page.client.get(url).status_code == 200
 
 
 def test_without_its_video_a_project_names_it_and_takes_no_other(page, save, connect, open_page, clip):

@@ -18,6 +18,7 @@ from unittest.mock import Mock
 
 import numpy as np
 import pytest
+from packed_points import unpacked
 
 import retracker
 from retracker.__main__ import main
@@ -104,13 +105,13 @@ class App:
         return self.client.request(method, url, json=body).raise_for_status()
 
     def points(self, n):
-        return self.ask(n).json()["changed"]
+        return unpacked(self.ask(n).json())["changed"]
 
     def label(self, n, t, xy):
         self.ask(n, "PUT", "/labels", t=t, answers={PARTS[0]: xy})
 
     def apply(self):
-        return self.client.post("/api/workspace/detect?background=1").raise_for_status().json()["num_started"]
+        return self.client.post("/api/workspace/detect").raise_for_status().json()["num_started"]
 
     def open_detector(self, path):
         self.client.put(f"/api/detector?name={path.name}", content=path.read_bytes()).raise_for_status()
@@ -208,7 +209,7 @@ def test_a_short_trial_of_the_command_replaces_no_reviewed_tracks(app, folder, d
 
 def test_an_interval_marked_as_wrong_and_its_label_outlast_another_detector(app, detector):
     app.ask(0, "PUT", "/points/2", t=5, xy=[50, 60])
-    [before] = app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]]).json()["changed"]
+    [before] = unpacked(app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]]).json())["changed"]
     app.open_detector(detector.with_stem("other"))
     app.apply()
     assert app.states() == ["done", "done"]
@@ -295,7 +296,7 @@ def test_labels_are_saved_although_the_tracks_cannot_be(start, folder, detector,
 
 
 def test_a_packed_project_finds_its_videos_in_subfolders(app, start, folder):
-    (folder / "all.retracker").write_bytes(app.ask(0, "POST", "/project", settings={}, all=True).content)
+    (folder / "all.retracker").write_bytes(app.ask(0, "POST", "/project", settings={}).content)
     with start(saved=folder / "all.retracker") as other:
         assert [one["name"] for one in other.videos()] == list(NAMES)
 
@@ -364,20 +365,6 @@ def test_a_video_without_a_scale_or_axes_has_nothing_for_the_others(app):
     assert "neither a scale nor axes" in reply.json()["error"]
 
 
-@pytest.mark.parametrize("is_loaded", [False, True])
-def test_shared_axes_leave_the_scale_of_another_video(start, folder, clip, is_loaded):
-    copyfile(clip, folder / "bö/street.mp4")
-    with start(folder) as app:
-        ruler = app.ask(1, "PUT", "/ruler", **RULER).json()["ruler"]
-    with start(folder) as app:
-        if is_loaded:
-            app.ask(1)
-        app.ask(0, "PUT", "/measuring", axes={"origin": [5, 6], "tilt": 0, "flip_y": True})
-        app.ask(0, "POST", "/camera", apply=True)
-        other = app.ask(1).json()
-    assert (other["ruler"], other["measuring"]["axes"]["origin"]) == (ruler, [5, 6])
-
-
 def test_a_video_has_the_detectors_order_of_points_whichever_was_clicked_first(start, folder, detector):
     away = (folder / "tracks").rename(folder.with_name("away"))
     with start(folder) as app:
@@ -400,17 +387,17 @@ def test_a_video_that_has_left_the_memory_comes_back_as_it_was(start, folder, de
     monkeypatch.setattr("retracker.study.project.sessions.MAX_LOADED", 1)
     monkeypatch.setattr("retracker.study.project.sessions.MAX_PASSING", 1)
     with start(folder, detector_file=detector) as app:
-        app.ask(0, "POST", "/points/1/hidden", t=3)
+        app.ask(0, "POST", "/review/hidden", t=3, parts=[[1, 3, 3]])
         app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]])
         before = app.points(0)
         app.ask(1)
-        state = app.ask(0).json()
+        state = unpacked(app.ask(0).json())
     assert (state["changed"], state["undo"]) == (before, False)
 
 
 def test_an_edit_writes_only_the_track_that_it_changes(app, folder):
     for t in (3, 4, 5):
-        app.ask(0, "POST", "/points/1/hidden", t=t)
+        app.ask(0, "POST", "/review/hidden", t=t, parts=[[1, t, t]])
     files = (folder / "tracks/.retracker/edited").iterdir()
     assert sorted(len(np.load(file)) for file in files) == [1, len(PARTS)]
 
@@ -442,8 +429,8 @@ def test_learn_finds_the_labelled_one_of_two_namesakes(app, folder):
 
 
 def test_a_project_with_its_tracks_and_detector_inside_becomes_a_study(app, start, untracked, tmp_path):
-    app.ask(1, "POST", "/points/1/hidden", t=3)
-    packed = app.ask(0, "POST", "/project", settings={}, all=True).content
+    app.ask(1, "POST", "/review/hidden", t=3, parts=[[1, 3, 3]])
+    packed = app.ask(0, "POST", "/project", settings={}).content
     old = copytree(untracked, tmp_path / "old")
     (old / "labels.retracker").write_bytes(packed)
     with start(old) as migrated:
@@ -459,7 +446,7 @@ def test_work_without_a_folder_gets_one(start, clip, tmp_path, is_uploaded):
     with start(clip=None if is_uploaded else open_clip(clip, clip.name), save_in=tmp_path) as app:
         if is_uploaded:
             app.client.post("/api/sessions?name=street.mp4", content=clip.read_bytes())
-        before = app.ask(0, "POST", "/points", t=2, points=[[5, 6]]).json()["changed"]
+        before = unpacked(app.ask(0, "POST", "/points", t=2, points=[[5, 6]]).json())["changed"]
     [home] = tmp_path.iterdir()
     with start(home) as app:
         assert app.points(0) == before
@@ -528,7 +515,7 @@ def test_a_table_that_is_named_after_another_open_video_is_said_to_be(start, fol
 
 @pytest.mark.parametrize("owner", ["ann", "bö"])
 def test_the_result_of_a_namesake_is_said_to_be(app, folder, owner):
-    url = f"/api/sessions/{app.videos()[0]['session']}/points/table?tracks=1&name=result.npz"
+    url = f"/api/sessions/{app.videos()[0]['session']}/points/table?name=result.npz"
     reply = app.client.post(url, content=(folder / f"tracks/{owner}_day 1_tracks.npz").read_bytes()).json()
     assert ("seems to be of bö/day 1.mp4" in reply["remark"]) == (owner == "bö")
 

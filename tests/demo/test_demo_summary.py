@@ -54,7 +54,7 @@ def study(make_app, clip, walk, tmp_path):
     with client(make_app(None, videos=tmp_path / "mice")) as connected:
         study = Study(connected)
         for url in study.urls[:2]:
-            connected.post(f"{url}/points/table?tracks=1&name={walk.name}", content=walk.read_bytes())
+            connected.post(f"{url}/points/table?name={walk.name}", content=walk.read_bytes())
         study.ask(0, "PUT", "/ruler", **RULER)
         study.ask(0, "PUT", "/measuring", zones=[ZONE], fps=2, smoothing=5)
         yield study
@@ -70,7 +70,7 @@ def test_the_app_and_the_command_write_the_same_tables(study, tmp_path):
 
 def test_the_command_measures_a_closed_video_with_its_setup(study, tmp_path):
     before = study.table()["csv"]
-    study.ask(0, "DELETE", "?discard=1")
+    study.ask(0, "DELETE", "")
     assert retracker.summarise(tmp_path / "mice").text == before
 
 
@@ -91,7 +91,7 @@ def test_the_notes_say_what_a_video_that_was_not_set_up_lacks(study):
 
 def test_the_whole_setup_replaces_that_of_other_videos(study):
     study.ask(1, "PUT", "/measuring", axes={"origin": [5, 6], "tilt": 0, "flip_y": True})
-    study.ask(0, "POST", "/camera", apply=True, whole=True)
+    study.ask(0, "POST", "/camera", apply=True)
     first, *others = (study.ask(n, "GET", "")["measuring"] | {"camera": None} for n in range(3))
     assert others == [first, first]
     assert study.column("mean_speed_cm_per_s") == ["4", "4"]

@@ -6,6 +6,7 @@ from threading import Event
 import numpy as np
 import pytest
 import torch
+from packed_points import unpacked
 
 from retracker.demo.worker import Worker
 from retracker.media.video import iterate_timed, probe, read_video, write_video
@@ -81,7 +82,7 @@ def test_frames_before_a_correction_stay_until_they_are_tracked_again(page, monk
 
 def test_a_table_gives_keyframes_unless_a_name_occurs_twice_in_a_frame(page):
     table = "t,x,y,name\n0,1,1,fish\n0,2,2,fish\n0,3,3,kn\u00e9e\n4,5,5,kne\u0301e\n"
-    points = page.client.post(f"{page.url}/points/table", content=table.encode()).json()["changed"]
+    points = unpacked(page.client.post(f"{page.url}/points/table", content=table.encode()).json())["changed"]
     assert {point["name"]: len(point["anchors"]) for point in points} == {"fish 1": 1, "fish 2": 1, "knée": 2}
 
 
@@ -176,7 +177,7 @@ def test_downloads_hold_what_the_page_shows(page, clip):
     assert (npz.size, npz.fps, table.times.tolist()) == ((96, 128), 8.0, [t / 8 for t in WHOLE])
     assert np.load(page.download("npz"))["video"] == "street.mp4"
     assert '"street_tracks.csv"' in page.client.get(f"{page.url}/download/csv").headers["content-disposition"]
-    colours = torch.tensor([point["colour"] for point in page.ask("GET")["changed"]])
+    colours = torch.tensor(page.ask("GET")["colours"])
     (drawn, fps), plain = read_video(page.download("mp4")), read_video(clip)[0]
     assert drawn.shape == plain.shape and fps == 8.0
     for (t, n), (x, y) in placed.items():
@@ -204,11 +205,12 @@ def test_a_known_length_gives_speeds_and_paths(page):
     page.add(0, [10, 32], [5, 5])
     for t in WHOLE[1:]:
         page.correct(1, t, [10 + 16 * t, 32])
-    assert page.ask("GET", "/motion?points=1")["points"]["1"]["speed"] == [128] * 6
+    assert page.ask("GET", "/motion?points=1&quantity=speed")["points"]["1"]["speed"] == [128] * 6
     assert page.ask("PUT", "/ruler", ends=[[10, 10], [74, 10]], length=2, unit="m")["ruler"]["length"] == 2
-    motion = page.ask("GET", "/motion?points=1,2,99," + "9" * 5000)
+    motion = page.ask("GET", "/motion?quantity=speed&points=1,2,99," + "9" * 5000)
     moving, resting = motion["points"].values()
     assert (motion["unit"], moving["speed"], resting["speed"]) == ("m", [4] * 6, [None] * 6)
+    moving = page.ask("GET", "/motion?points=1&quantity=path&against=y")["points"]["1"]
     assert moving["path"] == [0.5 * t for t in WHOLE] and moving["y"] == [2] * 6  # from the lower edge
     page.ask("PUT", "/points/2/name", name="=knee")
     header, first, second, *_ = page.download("csv").read_text().splitlines()

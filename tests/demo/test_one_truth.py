@@ -188,7 +188,7 @@ def test_a_result_that_cannot_get_its_edits_is_not_offered(study):
 def test_a_closed_video_comes_back_with_its_work(start, study):
     with start(study) as app:
         before = app.points(0)
-        app.ask(0, "DELETE", "?discard=1")
+        app.ask(0, "DELETE")
     with start(study) as app:
         assert app.points(0) == before
 
@@ -226,8 +226,8 @@ def test_a_review_of_0_6_0_outlives_the_cache(start, study):
 def test_commands_get_the_setup_of_a_video_that_has_come_back(start, study):
     with start(study) as app:
         app.ask(0, "PUT", "/measuring", fps=100)
-        app.ask(0, "POST", "/camera", apply=True, whole=True)
-        app.ask(2, "DELETE", "?discard=1")
+        app.ask(0, "POST", "/camera", apply=True)
+        app.ask(2, "DELETE")
     with start(study):
         pass
     assert study_videos(study)[2].about["measuring"]["fps"] == 100
@@ -237,13 +237,6 @@ def test_a_file_that_cannot_get_its_edits_is_measured_with_a_warning(study, tmp_
     (study / "edited.mp4").unlink()
     assert main(["measure", str(result(study, EDITED)), "--out", str(tmp_path)]) == 0
     assert "lacks the latest edits" in capsys.readouterr().out
-
-
-def test_a_program_for_0_6_0_shares_no_frame_rate(start, study):
-    with start(study) as app:
-        app.ask(0, "PUT", "/measuring", fps=240)
-        app.ask(0, "POST", "/camera", apply=True)
-    assert study_videos(study)[2].about["measuring"]["fps"] is None
 
 
 def test_the_table_names_tracks_that_are_not_those_of_the_present_detector(start, study, monkeypatch):

@@ -2,8 +2,6 @@
 // A refusal becomes an Error with the server's message.
 
 const FAILED = "The server failed; its terminal says more";
-const PACKED = { "retracker-packed": "1" }; // asks for tracks as bytes, not as lists of numbers
-const CAMERA = { "retracker-camera": "1" }; // a change of a shared setup is meant for all of its videos
 let session = null;
 
 export function use(key) {
@@ -57,7 +55,7 @@ export async function downloadDetector() {
 // Returns whether the videos are in it.
 export async function saveProject(settings, film) {
   const headers = { "content-type": "application/json" };
-  const body = JSON.stringify({ settings, film, all: true });
+  const body = JSON.stringify({ settings, film });
   const reply = await fetchOrFail(`api/sessions/${session}/project`, { method: "POST", headers, body });
   await saveAs(reply, "retracker");
   return reply.headers.get("retracker-film") === "1";
@@ -78,12 +76,12 @@ export async function* stream(path, body, signal) {
 }
 
 // Send a file as it is.
-export async function send(method, path, file, query = "") {
-  return answer(await fetchOrFail(`${path}?name=${encodeURIComponent(file.name)}${query}`, { method, body: file }));
+export async function send(method, path, file) {
+  return answer(await fetchOrFail(`${path}?name=${encodeURIComponent(file.name)}`, { method, body: file }));
 }
 
-export function sendOwn(method, path, file, query) {
-  return send(method, `api/sessions/${session}${path}`, file, query);
+export function sendOwn(method, path, file) {
+  return send(method, `api/sessions/${session}${path}`, file);
 }
 
 // Let the browser save an answer under its name.
@@ -103,7 +101,6 @@ export function upload(file, onShare) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open("POST", `api/sessions?name=${encodeURIComponent(file.name)}`);
-    for (const [name, value] of Object.entries(PACKED)) request.setRequestHeader(name, value);
     request.responseType = "json";
     request.upload.onprogress = (event) => onShare(event.loaded / Math.max(1, event.total));
     request.onerror = () => reject(new Error("The upload broke off: is the server still running?"));
@@ -115,7 +112,7 @@ export function upload(file, onShare) {
 
 async function fetchOrFail(path, options) {
   try {
-    return await fetch(path, { ...options, headers: { ...options.headers, ...PACKED, ...CAMERA } });
+    return await fetch(path, options);
   } catch {
     throw new Error("The server does not answer: is it still running?");
   }

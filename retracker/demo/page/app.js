@@ -179,9 +179,10 @@ function isLabelling() {
 
 // Begin with the step that the work has come to.
 function chooseStep() {
-  const hasTracks = points.list.some((point) => point.kind === "detected" && (point.hasTrack || tracking.active));
+  const hasTracks = points.list.some((point) => point.kind === "detected" && point.hasTrack);
   const isFolder = videos.isStudy;
-  if (hasTracks) steps.go("review");
+  const isBeingDetected = !isFolder && detector.state.detector && videos.busy.length > 0 && !tracking.active;
+  if (hasTracks || isBeingDetected) steps.go("review");
   else if (detector.state.detector || detector.learning) steps.go("learn");
   else steps.go(videos.scheme.points.length || (isFolder && !points.map.size) ? "label" : "track");
   if (isLabelling()) labelling.begin();
@@ -241,7 +242,7 @@ async function close({ session, name, has_points: hasPoints }) {
   const hint = "A video that stays in the folder is listed again at the next start, with your work on it; an uploaded one is deleted.";
   if (hasPoints && !confirm(`Close ${name}? ${hint}`)) return;
   if (session === clip.session) await visit(videos.list.find((video) => video.session !== session).session);
-  await call("DELETE", `api/sessions/${session}?discard=1`);
+  await call("DELETE", `api/sessions/${session}`);
   await videos.refresh();
 }
 

@@ -41,12 +41,12 @@ export class Camera {
     const question = "Which videos are of this camera? Type a part of their name or folder, or nothing for all.";
     const named = prompt(question, "");
     if (named === null) return;
-    const { count, names, settings } = await own("POST", "/camera", { named, any_size: true });
+    const { count, names, settings } = await own("POST", "/camera", { named });
     if (!count) throw new Error("No other video has such a name and the shape of this frame");
     const others = counted(count, "other video");
     const use = `Use the setup of this video (${settings.join(", ")}) for ${others} (${names})?`;
     if (!confirm(`${use} It replaces any other setup that they have.`)) return;
-    await own("POST", "/camera", { named, any_size: true, apply: true, whole: true });
+    await own("POST", "/camera", { named, apply: true });
     await this.on.catchUp();
     this.on.toast(`This video shares its setup with ${others}`);
   }

@@ -1,6 +1,6 @@
 // The server's detector: learning it, its report, and applying it.
 
-import { call, downloadDetector, own, send } from "./api.js";
+import { call, downloadDetector, send } from "./api.js";
 import { $, counted, make, renew } from "./dom.js";
 import { isTracked } from "./filter.js";
 
@@ -48,7 +48,7 @@ export class Detector {
     const { detector } = this.state;
     if (detector && !again && !confirm(`Learn a new detector in place of ${detector.name}? ${this.fate}`)) return;
     if (detector && again) this.on.toast(`The new detector will replace ${detector.name}, unless you press Stop. ${this.fate}`);
-    await this.ask(own("POST", "/learn", { again, all: true }));
+    await this.ask(call("POST", "api/detector/learn", { again }));
   }
 
   async open(file, hasVideo) {
@@ -63,7 +63,7 @@ export class Detector {
   async apply() {
     await this.videos.refresh();
     const { list, session } = this.videos;
-    await this.track(list.filter((video) => video.session === session), `&only=${session}`);
+    await this.track(list.filter((video) => video.session === session), `?only=${session}`);
   }
 
   // Track those of some videos that are not done, in the background.
@@ -73,7 +73,7 @@ export class Detector {
       + "Your labels stay, and so does what you marked as hidden or wrong. "
       + "Exchanges of animals are dropped, and the rest of their review begins anew. Go on?";
     if (count && !confirm(question)) return;
-    const { num_started: numStarted } = await this.videos.change("POST", `detect?background=1${query}`);
+    const { num_started: numStarted } = await this.videos.change("POST", `detect${query}`);
     this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");
     await this.on.applied();
   }

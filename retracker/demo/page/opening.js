@@ -81,7 +81,7 @@ export class Opening {
     this.on.toast(`Reading ${file.name}`);
     let reply;
     const changed = await this.on.change(async () => {
-      reply = await sendOwn("POST", "/points/table", file, "&tracks=1");
+      reply = await sendOwn("POST", "/points/table", file);
       return reply;
     });
     if (changed) this.on.toast(`${counted(changed.length, "point")} of ${file.name}${reply.remark && `: ${reply.remark}`}`);

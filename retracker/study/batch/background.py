@@ -1,17 +1,15 @@
 """Tracking all videos of the browser app: the batch, its results, and each video's line in the list."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
 from http import HTTPStatus
 from shutil import copyfile
 from threading import Lock
-from time import monotonic, sleep
+from time import monotonic
 from typing import Any
 
 from retracker.study.batch.process import FAILED, BatchProcess
-from retracker.study.project.job import Job
-from retracker.study.project.points import NO_ENTRIES, UserError
+from retracker.study.project.points import UserError
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.project.session import Session
 from retracker.study.project.store import share_detected
@@ -20,7 +18,6 @@ from retracker.study.videos.states import State
 
 MAX_LISTED = 500  # labelled frames of a video that the browser is sent
 HASHING_S = 0.3  # the list waits no longer for videos to be compared with their results
-POLL_S = 0.05  # how often a job looks at the batch
 ADVICE = "Label a few of its frames, and learn again."
 
 
@@ -32,17 +29,13 @@ class Study:
         self._results = workspace.results
         self._lock = Lock()
         self._batch: BatchProcess | None = None
-        self._jobs: dict[Session, Job] = {}  # until a session has a later job, its progress is the batch's
 
     @property
     def _is_busy(self) -> bool:
         return self._batch is not None and self._batch.has_work
 
-    def track(self, sessions: Collection[Session], *, background: bool = True) -> int:
-        """Start tracking those videos that are not done, and return their number.
-
-        Unless it is in the ``background``, each video's progress reports on the batch.
-        """
+    def track(self, sessions: Collection[Session]) -> int:
+        """Start tracking those videos that are not done, and return their number."""
         workspace = self._workspace
         with self._lock:
             if self._is_busy:
@@ -61,7 +54,6 @@ class Study:
             others = [one.video.path for one in workspace.sessions if one.video.path not in keyframes]
             args = self._results.arguments(detector_file)
             self._batch = BatchProcess(args, keyframes, others) if keyframes else None
-            self._jobs = {} if background else {one: one.job for one in sessions}
         return len(keyframes)
 
     def track_unfinished(self) -> None:
@@ -76,55 +68,6 @@ class Study:
         self._results.scan()
         self.track(list(filter(is_unfinished, self._workspace.sessions)))
 
-    def track_awaited(self, session: Session) -> Iterator[int]:
-        """Apply the detector as a part of a session's job, if it awaits that. Yields while a batch runs."""
-        job, awaited = session.job, session.work.awaited
-        while awaited and self._is_busy and not job.stopped:
-            sleep(POLL_S)
-            yield 0
-        if not awaited or job.stopped:
-            return
-        if self.track([session]):
-            self._follow_batch(session)
-
-        with session.lock:
-            job.has_released = True
-            if not job.stopped:
-                session.rewrite(lambda work: replace(work, awaited=()))
-                if any(point.column is None for key, point in session.points.items() if key in awaited):
-                    session.result = ""  # so it takes that again, as after other tracks were opened
-                    self._workspace.store.save(session)
-            self._workspace.refresh([session])
-            if job.stopped:
-                session.work = replace(session.work, awaited=awaited)
-            elif session.fault:
-                raise UserError(session.fault)
-
-    def _follow_batch(self, session: Session) -> None:
-        """Report the batch's progress as that of a session's job, and cancel it with that job."""
-        job, batch, total = session.job, self._batch, session.clip.num_frames
-        assert batch is not None
-        job.expect(total)
-        job.begin_pass("detecting", total)
-        condition, done = "waiting", 0
-        while condition in ("waiting", "running"):
-            sleep(POLL_S)
-            if job.stopped:
-                batch.cancel()
-            condition, share = batch.condition_of(session.video.path) or ("failed", 0.0)
-            while done < round(share * total):
-                job.advance({"t": done, "ids": [], "entries": NO_ENTRIES})
-                done += 1
-        if condition == "cancelled":
-            job.cancel()
-        if condition == "failed":
-            self._results.scan()
-            raise UserError(self._workspace.failure_of(session) or FAILED)
-
-    def stands_for(self, session: Session) -> bool:
-        """Whether the batch is reported, and cancelled, as this session's job."""
-        return self._jobs.get(session) is session.job
-
     def cancel(self) -> None:
         with self._lock:
             if self._batch is not None:
@@ -133,17 +76,6 @@ class Study:
     def close(self) -> None:
         if self._batch is not None:
             self._batch.close()
-
-    def progress_of(self, session: Session) -> dict[str, Any]:
-        """Give a session its latest result, and return what the batch changes of its job's progress."""
-        in_batch = self._in_batch(session)  # before the result: once it says done, that is there
-        self._workspace.refresh([session])
-        if in_batch is None or not self.stands_for(session):
-            return {}
-        condition, share = in_batch
-        total = session.clip.num_frames
-        counts = {"total": total, "done": round(share * total), "frames_tracked": round(share * total)}
-        return {"condition": condition, "error": FAILED if condition == "failed" else None, **counts}
 
     def to_json(self) -> dict[str, Any]:
         """Describe each video, and the time that the batch still needs."""
@@ -189,7 +121,6 @@ class Study:
             "frames": [{"t": t, "answers": answers[t], "suggested": t in session.suggested} for t in frames],
             "num_labelled": len(answers),
             "has_points": summary.has_points,
-            "has_marks": summary.has_marks,
             "is_detected": bool(result and result.contents.run) or summary.detected > 0,
             "state": state,
             **self._workspace.doubts_of(session)._asdict(),

@@ -22,7 +22,6 @@ class Job:
     def __init__(self, total: int, compiling: Event | None = None) -> None:
         self.future: Future[None] = Future()  # completed by the worker
         self.stopped = False
-        self.has_released = False  # the session's points, which it then changes only under the lock
         self.cuts: frozenset[int] = frozenset()  # the first frames after hard cuts
         self._total, self._polled = total, monotonic()
         self._frames: list[tuple[float, dict[str, Any]]] = []  # when each was done (s), and its tracks
@@ -33,11 +32,6 @@ class Job:
     @property
     def active(self) -> bool:
         return not self.future.done()
-
-    @property
-    def holds_points(self) -> bool:
-        """Whether nothing else may change the session's points."""
-        return self.active and not self.has_released
 
     @property
     def watched(self) -> bool:

@@ -27,8 +27,6 @@ from retracker.study.project.session import Session
 
 SUFFIX = ".safetensors"
 
-ByVideo = dict[Path, list[Label]]  # by the folders of their sessions
-
 
 class Learner:
     """Holds the one detector that all videos share, and learns one at a time."""
@@ -44,7 +42,6 @@ class Learner:
         self.overview: Overview | None = None  # of the labels of the latest run
         self._detector: Detector | None = None
         self._unread: bytes | None = None  # its file, until its nets are needed
-        self._labels: ByVideo = {}  # that it has learnt here
         self.number = 0  # counts detectors, so that pages notice another
         self.name = ""  # of its file
         self.content: bytes | None = None  # of that file, while the detector is as it was opened
@@ -79,7 +76,7 @@ class Learner:
         with self._lock:
             self._check_idle()
             self._run, self._remarks, self.overview = None, [], None
-            self._take(detector, name, {}, None, path.read_bytes())
+            self._take(detector, name, None, path.read_bytes())
             self._unread = self.content if lazily else None
 
     def set_images(self, labels: Sequence[Label]) -> None:
@@ -95,25 +92,24 @@ class Learner:
         again: bool,
         renamed: Mapping[Role, Role] | None = None,
     ) -> None:
-        """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels.
+        """Learn these videos' labels; ``again`` goes on from the detector.
 
         ``renamed`` says what the scheme calls the points of the project's images.
         """
         images = _in_scheme(self._images, scheme, renamed or {})
         # Before the lock: whoever holds that of a session may be waiting for the detector.
-        own = {one.folder: labels_of(one, self._folder / one.folder.name, scheme) for one in sessions}
+        by_video = [labels_of(one, self._folder / one.folder.name, scheme) for one in sessions]
         with self._lock:
             self._check_idle()
             earlier = self.detector if again else None
-            videos = [labels[0].video for labels in own.values() if labels]
+            videos = [labels[0].video for labels in by_video if labels]
             if not (videos or images):
                 raise UserError("there are no labels: name the parts, and place them in about ten frames")
-            still_open = {folder: labels for folder, labels in self._labels.items() if folder.exists()}
-            labels = (still_open if again else {}) | own
+            labels = [label for own in by_video for label in own] + images
             self._stopped, self._share, self._remarks = False, 0.0, []
             self.overview = None
             name = self.name if again else (videos[0].name if len(videos) == 1 else "detector") + SUFFIX
-            self._run = self._executor.submit(self._learn, labels, images, earlier, name)
+            self._run = self._executor.submit(self._learn, labels, earlier, name)
 
     def rename(self, parts: Mapping[str, str]) -> None:
         """Give parts of the detector new names, unless it has these already."""
@@ -155,7 +151,7 @@ class Learner:
                 "detector": about and about | own,
             }
 
-    def _learn(self, labels: ByVideo, images: list[Label], earlier: Detector | None, name: str) -> None:
+    def _learn(self, labels: list[Label], earlier: Detector | None, name: str) -> None:
         learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
         listener = learning.Listener(
             say=lambda remark: self._remarks.append(self._without_folders(remark)),
@@ -163,12 +159,11 @@ class Learner:
             progress=lambda share: setattr(self, "_share", share),
             stop=lambda: self._stopped,
         )
-        together = [label for own in labels.values() for label in own] + images
         try:
             # The user's scheme says which points are landmarks.
             overrides = [*learning.device_overrides(self._device), learning.landmarks_override([])]
             detector, folder = learning.learn_in(
-                self._folder / "runs", together, None, earlier, listener, overrides
+                self._folder / "runs", labels, None, earlier, listener, overrides
             )
         except BaseException as error:
             if not isinstance(error, ValueError | InterruptedError):
@@ -176,19 +171,14 @@ class Learner:
             raise
         picture = folder / learning.PICTURE
         with self._lock:
-            self._take(detector, name, labels, picture if picture.exists() else None)
+            self._take(detector, name, picture if picture.exists() else None)
 
     def _take(
-        self,
-        detector: Detector,
-        name: str,
-        labels: ByVideo,
-        picture: Path | None,
-        content: bytes | None = None,
+        self, detector: Detector, name: str, picture: Path | None, content: bytes | None = None
     ) -> None:
         self.content = content
         self._unread = None
-        self._detector, self._labels = detector, labels
+        self._detector = detector
         self.name = name
         self.picture = picture
         self.number += 1

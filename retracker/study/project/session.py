@@ -14,19 +14,16 @@ import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
-from retracker.detection.detector import Detector
 from retracker.media.video import iterate_timed
 from retracker.study.project.detector import Exchange
 from retracker.study.project.job import Job
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
 from retracker.study.project.points import (
-    TRACK,
     Anchor,
     Kind,
     Point,
     Segment,
     UserError,
-    point_names,
 )
 from retracker.study.table.measuring import Measuring
 from retracker.study.videos.clips import FrameCache, ListedVideo, Ruler, SessionClip, open_clip
@@ -47,7 +44,6 @@ class Work:
     span: range  # the frames to track and to save
     ruler: Ruler | None = None
     measuring: Measuring = Measuring()
-    awaited: tuple[int, ...] = ()  # the keys of the detector's points, if the next job is to apply it
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
 
     def is_as(self, other: Work) -> bool:
@@ -275,20 +271,6 @@ class Session:
         self._next_key = next(keys)
         return added
 
-    def await_detector(self, detector: Detector) -> None:
-        """Have the next job apply a detector, and add those of its points that are missing."""
-        names = point_names(detector.names)
-        self.check_room(names)
-        named = self._keys_by_name()
-        missing = [n for n, name in enumerate(names) if normalize("NFC", name) not in named]
-        tracks = [(names[n], (), np.zeros(self.clip.num_frames, TRACK)) for n in missing]
-        individuals = [detector.points[n][0] for n in missing]
-        parts = [detector.points[n][1] for n in missing]
-        self.add_tracks(tracks, Kind.DETECTED, individuals, parts)
-        named = self._keys_by_name()
-        self.work = replace(self.work, awaited=tuple(named[normalize("NFC", name)] for name in names))
-        self.touch(self.work.awaited)
-
     def amend(self, changed: Iterable[Point]) -> None:
         """Change points within the last edit: undoing that brings the former ones back."""
         points = {point.key: replace(point, origin=object()) for point in changed}
@@ -304,17 +286,6 @@ class Session:
     def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
         """Set a point's position in frame ``t``; it will be tracked again between its nearest anchors."""
         self.edit(points=self.points | {key: self.point(key).corrected(self.clip.anchor(t, *xy))})
-
-    def toggle_hidden(self, key: int, t: int) -> None:
-        """Say that a point cannot be seen in frame ``t``, or take that back."""
-        self.clip.check_frame(t)
-        point = self.point(key)
-        changed = point.without_label(t) if t in point.occluded else point.hidden_in(t)
-        if changed.kind is not point.kind:
-            raise UserError(
-                "this is the point's only keyframe: place it in another frame first", HTTPStatus.CONFLICT
-            )
-        self.edit(points=self.points | {key: changed})
 
     def fix(self, t: int, xy: Sequence[float], key: int | None) -> None:
         """Hold a point still at a position, or add a fixed one."""
@@ -332,21 +303,6 @@ class Session:
         if (point := self.point(key)).kind is not Kind.FIXED:
             raise UserError(f"point {key} is not fixed", HTTPStatus.CONFLICT)
         self.edit(points=self.points | {key: point.restarted(Kind.TRACKED, point.anchors)})
-
-    def confirm(self, t: int) -> None:
-        """Make a keyframe of each named point that is visible in frame ``t``."""
-        self.clip.check_frame(t)
-        confirmed = {}
-        for point in self.points.values():
-            entry, is_wrong = point.track[t], any(first <= t <= last for first, last in point.wrong)
-            is_seen = entry["known"] and entry["visible"] and not is_wrong and t not in point.occluded
-            is_new = all(anchor.t != t for anchor in point.labels)
-            if is_seen and point.name and point.kind is not Kind.FIXED and is_new:
-                xy = entry["tracks"].clip(0, self.clip.size[::-1]).tolist()
-                confirmed[point.key] = point.corrected(self.clip.anchor(t, *xy))
-        if not confirmed:
-            raise UserError(f"frame {t} has no visible named point to confirm", HTTPStatus.CONFLICT)
-        self.edit(points=self.points | confirmed)
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
@@ -456,7 +412,7 @@ class Session:
         return self.points[key]
 
     def check_idle(self) -> None:
-        if self.job.holds_points:
+        if self.job.active:
             raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
 
 

@@ -47,7 +47,7 @@ from retracker.study.videos.result_folder import Result
 def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
     """Apply a loaded session's edits to a result, unless it has the outcome already."""
     with session.lock:
-        if not session.is_loaded or session.job.holds_points or not _is_new(session, result):
+        if not session.is_loaded or session.job.active or not _is_new(session, result):
             return
         about = session.stored or {}
         is_own = bool(about.get("points") or about.get("result"))
@@ -226,7 +226,7 @@ def _take(
             labels[n].append(session.clip.anchor(int(t), x, y))
     tracks = [(name, tuple(labels[n]), _through(labels[n], entries[:, n])) for n, name in enumerate(names)]
     individuals, parts = zip(*roles, strict=True)
-    added = session.add_tracks(tracks, Kind.DETECTED, individuals, parts, awaited=(), exchanges=())
+    added = session.add_tracks(tracks, Kind.DETECTED, individuals, parts, exchanges=())
     # All videos export their points in the detector's order, whichever were labelled first.
     session.edit(points={key: session.points[key] for key in added} | session.points)
     session.amend(session.points[key].with_wrong(point.wrong) for key, point in points.items() if point.wrong)

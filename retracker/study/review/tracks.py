@@ -97,8 +97,6 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     kind = Kind.DETECTED if is_npz(name) and _is_detected(result) else Kind.TRACKED
     anchors = _anchors(result, clip, kind, is_table=not is_npz(name))
     columns = [n for n, own in enumerate(anchors) if own or kind is Kind.DETECTED]
-    if kind is Kind.DETECTED:
-        changes["awaited"] = ()  # else tracking a correction would replace these tracks
     individuals, parts = (own and [own[n] for n in columns] for own in (result.individuals, result.parts))
     points = [(names[n], anchors[n], tracks[n]) for n in columns]
     keys = session.add_tracks(points, kind, individuals, parts, **changes)

@@ -29,26 +29,17 @@ class Cameras:
         self._lock = RLock()
         self.placer = Placer(workspace.results.folder / PLACING)
 
-    def alike(self, session: Session, pattern: str, *, of_any_size: bool) -> list[Session]:
-        """Find the other videos of this frame size, or shape, whose paths in the study have some text."""
+    def alike(self, session: Session, pattern: str) -> list[Session]:
+        """Find the other videos of this frame shape whose paths in the study have some text."""
         height, width = session.clip.size
         others = []
         for other in self._sessions:
             if other is not session and pattern.casefold() in other.video.name.casefold():
                 with suppress(UserError):  # it cannot be read
                     size = size_of(other)
-                    has_shape = abs(size[1] * height / (size[0] * width) - 1) < SAME_SHAPE
-                    others += [other] if size == (height, width) or (of_any_size and has_shape) else []
+                    if abs(size[1] * height / (size[0] * width) - 1) < SAME_SHAPE:
+                        others.append(other)
         return others
-
-    def copy_scale(self, session: Session, others: list[Session]) -> None:
-        """Give others only the scale and the axes that a video has, which programs for 0.6.0 expect."""
-        ruler, measuring = self._store.setup_of(session)
-        with self._lock:
-            for other in others:
-                own_ruler, own = self._store.setup_of(other)
-                own = replace(own, axes=measuring.axes or own.axes, camera=None)
-                self._store.set_setup(other, VideoSetup(ruler or own_ruler, own))
 
     def share(self, session: Session, others: list[Session]) -> None:
         """Let other videos have the setup of this one. Those that have it already keep its place in them."""
@@ -60,8 +51,8 @@ class Cameras:
                     self._give(session, other, camera.unplaced(size_of(other)[0]))
 
     @contextmanager
-    def editing(self, session: Session, *, for_camera: bool) -> Iterator[None]:
-        """Let a change of a shared setup reach the whole camera, or else make the setup this video's own."""
+    def editing(self, session: Session) -> Iterator[None]:
+        """Let a change of a shared setup reach the whole camera, unless its origin now follows a point."""
         before = self._store.setup_of(session)
         yield
         after = self._store.setup_of(session)
@@ -70,7 +61,7 @@ class Cameras:
         if after.camera is None or was_moved or not is_changed:
             return
         with self._lock:
-            if not for_camera or after.measuring.followed:
+            if after.measuring.followed:
                 self.detach(session)
                 return
             for other, camera in self._sharing(session).items():

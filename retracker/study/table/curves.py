@@ -39,17 +39,11 @@ def fit_json(measurement: Measurement, quantity: str, against: str, choice: FitC
     return {"lines": fit.lines, "across": across.tolist(), "values": plotted(fit(across))}
 
 
-def curves_json(
-    measurement: Measurement, keys: Sequence[int], quantity: str | None, against: str = TIME
-) -> Json:
-    """One quantity of these points and what it is plotted against, or all without one; and the angles."""
+def curves_json(measurement: Measurement, keys: Sequence[int], quantity: str, against: str = TIME) -> Json:
+    """One quantity of these points and what it is plotted against, and the angles."""
     assert measurement.tracks.ids is not None
     ids = measurement.tracks.ids.tolist()
-    curves = {
-        name: values
-        for name, values in measurement.curves.items()
-        if quantity in (None, name) or name == against
-    }
+    curves = {name: values for name, values in measurement.curves.items() if name in (quantity, against)}
     points = {
         key: {name: plotted(values[:, n]) for name, values in curves.items()}
         for n, key in enumerate(ids)
@@ -67,7 +61,7 @@ def curves_json(
         {"points": [ids[n] for n in distance.points], "distance": plotted(distance.length)}
         for distance in measurement.distances
     ]
-    doubtful = doubtful_json(measurement, ids, quantity or "", against)
+    doubtful = doubtful_json(measurement, ids, quantity, against)
     return {
         "points": points,
         "angles": angles,

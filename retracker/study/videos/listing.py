@@ -22,7 +22,6 @@ class Summary(NamedTuple):
     has_tracks: bool = False
     detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
     result: str = ""  # the identity of the result that these came from
-    has_marks: bool = False  # exchanges, or wrong or hidden frames
     is_clicked: bool = False  # some points were tracked without a detector
 
 
@@ -59,7 +58,5 @@ def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]
         has_tracks=bool(kinds),
         detected=detected,
         result=result,
-        has_marks=bool(work.exchanges)
-        or any(point.wrong or point.occluded for point in work.points.values()),
         is_clicked=Kind.TRACKED in kinds,
     )
