@@ -1,7 +1,8 @@
-"""python tools/benchmark_app.py DETECTOR VIDEO [--videos 20 200]: the browser app with a tracked study.
+"""python tools/profilers/benchmark_app.py DETECTOR VIDEO [--videos 20 200]: time the app with a study.
 
 The video is tracked once, and each study consists of links to it and to its result. The times are those of
 the server's answers, from its start to the first frame and for a label. Memory is that of Linux's /proc.
+The video needs at least 30 frames, each of which gets a label.
 """
 
 import argparse
