@@ -52,6 +52,7 @@ from retracker.configuration import (
     quoted,
     run_command,
     to_dict,
+    upgraded,
 )
 from retracker.data.availability import idle_samplers
 from retracker.data.cache_use import cache_uses
@@ -65,7 +66,6 @@ from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu
 from retracker.launch.place import ALONE, num_devices, place, run_id
 from retracker.launch.processes import recorded
 from retracker.launch.trainer import build_trainer
-from retracker.launch.trainer import reporting as reporting
 from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
@@ -110,6 +110,7 @@ IGNORED_WARNINGS = (
 
 def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     """Train to ``trainer.max_steps``; returns the trainer. ``stated`` are the keys of the command line."""
+    cfg = upgraded(cfg)
     set_up_process(cfg)
     check_own_backbone(cfg)
     resume = checkpoint_to_resume(cfg)
@@ -203,8 +204,7 @@ def set_up_process(cfg: DictConfig) -> None:
 def set_up_logs() -> None:
     """Progress goes to stderr, without what libraries say that is of no use to the reader."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s", stream=sys.stderr)
-    for client in ("httpx", "httpx2"):  # they report every request of a download from the hub
-        logging.getLogger(client).setLevel(logging.WARNING)
+    logging.getLogger("httpx2").setLevel(logging.WARNING)  # it reports every request of a download
     for message in IGNORED_WARNINGS:
         warnings.filterwarnings("ignore", message=message)
     lightning = logging.getLogger("pytorch_lightning.utilities.rank_zero")

@@ -1,16 +1,19 @@
 """A setting that a checkpoint could overrule takes effect, or is refused by name."""
 
+import json
 import shutil
 from functools import partial
 
 import pytest
 import torch
+from omegaconf import OmegaConf
 from safetensors.torch import save_file
 from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, hooks, run, saved
 
 from retracker.checkpoint import save_safetensors
+from retracker.checkpoint.targets import MOVED_TARGETS
 from retracker.configuration import compose_config, quoted
-from retracker.train import build_module, main
+from retracker.train import build_module, main, train
 from retracker.training.optimisation import SOAP, Optimisation, onecycle
 from retracker.training.optimiser_state import can_continue, with_hyperparameters
 from retracker.training.summary import NOT_FITTED
@@ -72,6 +75,27 @@ def test_a_change_without_effect_is_refused_before_it_is_recorded(stopped, chang
     assert run(stopped, *TRAINED, "resume=auto", change, command=main) == 2
     assert named in capsys.readouterr().err.splitlines()[-1]
     assert (stopped / "config.yaml").read_text() == recorded
+
+
+def with_earlier_paths(text):
+    """The value of a JSON text, as the releases before its classes moved would have stored it."""
+    for old, new in MOVED_TARGETS.items():
+        text = text.replace(f'"retracker.{new}"', f'"retracker.{old}"')
+    return json.loads(text)
+
+
+def test_a_run_whose_classes_have_moved_resumes_from_its_saved_configuration(first_start, stopped):
+    path = stopped / "checkpoints/last.ckpt"
+    checkpoint = torch.load(path)
+    torch.save(checkpoint | {"net_config": with_earlier_paths(json.dumps(checkpoint["net_config"]))}, path)
+    record = with_earlier_paths((stopped / "run.json").read_text().replace(str(first_start), str(stopped)))
+    (stopped / "run.json").write_text(json.dumps(record))
+    cfg = OmegaConf.merge(record["config"], {"resume": "auto", "trainer": {"max_steps": 2}})
+    assert cfg.model._target_ == "retracker.models.tracker.ReTracker"
+
+    assert train(cfg).global_step == 2
+    changed = json.loads((stopped / "run.json").read_text())["starts"][-1]["changed"]["config"]
+    assert "_target_" not in str(changed)
 
 
 def test_a_ckpt_that_only_the_configuration_names_does_not_hinder_resuming(stopped):

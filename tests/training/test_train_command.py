@@ -65,10 +65,9 @@ def test_a_users_mistake_is_one_line_and_exit_code_2(overrides, message, capsys,
     assert "Error in call to target" not in lines[-1]  # Hydra's repetition of the same
 
 
-@pytest.mark.parametrize("client", ["httpx", "httpx2"])
-def test_the_requests_of_a_download_stay_out_of_the_log(client, caplog):
+def test_the_requests_of_a_download_stay_out_of_the_log(caplog):
     caplog.set_level(logging.INFO)
     set_up_logs()
-    logging.getLogger(client).info("HTTP Request: GET")
-    logging.getLogger(client).warning("a warning")
+    logging.getLogger("httpx2").info("HTTP Request: GET")
+    logging.getLogger("httpx2").warning("a warning")
     assert caplog.messages == ["a warning"]
