@@ -71,9 +71,9 @@ class _Pool:
     """Unlike the standard library's pools, it goes on when a process dies, and tells whose work that was."""
 
     def __init__(self, work: Callable, titles: Sequence[str], threads: int, *, on_cpu: bool) -> None:
-        # A fork saves seconds of importing. CUDA, macOS and OpenMP's threads do not survive one.
-        can_fork = sys.platform == "linux" and on_cpu and threads == 1
-        self._context: Any = multiprocessing.get_context("fork" if can_fork else "spawn")
+        # A fork saves seconds of importing. CUDA and OpenMP's threads do not survive one.
+        method = host.worker_start_method() if on_cpu and threads == 1 else "spawn"
+        self._context: Any = multiprocessing.get_context(method)
         self._stop_code = self._context.RawValue("i", 0)
         self._arguments = (work, titles, threads, self._stop_code)
         self._waiting = deque(range(len(titles)))
