@@ -28,7 +28,6 @@ from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf, open_dict
 from omegaconf.errors import OmegaConfBaseException
 
-from retracker.checkpoint.targets import with_current_targets
 from retracker.data.availability import (
     SAMPLERS,
     describe_faults,
@@ -50,6 +49,7 @@ from retracker.overrides import (
     unbuilt_sections,
     unknown_keys,
 )
+from retracker.targets import with_current_targets
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
 CONFIGS_GROUP = "retracker.configs"  # entry points: folders of yaml files in other packages

@@ -30,13 +30,13 @@ from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
 from retracker.checkpoint.registers import with_variant_of_pretrained
-from retracker.checkpoint.targets import with_current_targets
 from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
 from retracker.media.files import file_digest
 from retracker.media.sources import FrameSource
 from retracker.models.descriptor import boost
+from retracker.targets import with_current_targets
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track

@@ -13,11 +13,11 @@ from torch import nn
 
 from retracker.checkpoint.packages import load_declared, parts_in
 from retracker.checkpoint.pretrained import enumerate_names, load_external_weights
-from retracker.checkpoint.targets import current_target
 from retracker.models.backbones.backbone import Backbone, check_interface
 from retracker.models.backbones.cnn import STOCK_CNNS
 from retracker.models.backbones.dino_layouts import HUB_IDS
 from retracker.stages.visibility.settings import VisibilityConfig
+from retracker.targets import current_target
 
 MODELS = "retracker.models."  # a checkpoint may name anything that is defined there,
 STAGES = ("retracker.stages.", "retracker.legacy.")  # and the classes of nets there

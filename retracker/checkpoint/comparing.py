@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from retracker.checkpoint.building import UNCALIBRATED, find_target
 from retracker.checkpoint.settings import with_settings
-from retracker.checkpoint.targets import current_target
+from retracker.targets import current_target
 
 # Keys that change neither a net's layers nor what it learns.
 INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8", "fast_cpu", "most_enlarged", "match_threshold"}

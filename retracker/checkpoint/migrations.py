@@ -6,7 +6,7 @@ configuration's other values. ``model=tiny_packaged`` states every switch, and g
 
 from collections.abc import Mapping
 
-from retracker.checkpoint.targets import current_target, with_current_targets
+from retracker.targets import current_target, with_current_targets
 
 # Switches that files of format versions 2 to 5 added, by the part that has them.
 OPTIONAL_LAYERS = (

@@ -13,8 +13,8 @@ from statistics import median_high
 from jinja2 import Environment, FileSystemLoader, select_autoescape
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-from retracker.checkpoint.targets import with_current_targets
 from retracker.configuration import quoted
+from retracker.targets import with_current_targets
 from retracker.visualize.curves import Chart, chart_svg
 
 OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; parts count steps of their own

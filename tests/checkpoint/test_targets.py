@@ -10,9 +10,9 @@ import retracker
 from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.checkpoint import build_net, same_net
-from retracker.checkpoint.targets import MOVED_TARGETS, current_target, with_current_targets
 from retracker.configuration import compose_config, config_dir, upgraded
 from retracker.stages.tracker import ReTracker
+from retracker.targets import MOVED_TARGETS, current_target, with_current_targets
 
 OLD, NEW = "retracker.data.crop.Crop", "retracker.data.augment.Crop"
 

@@ -11,8 +11,8 @@ from safetensors.torch import save_file
 from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, hooks, run, saved
 
 from retracker.checkpoint import save_safetensors
-from retracker.checkpoint.targets import MOVED_TARGETS
 from retracker.configuration import compose_config, quoted
+from retracker.targets import MOVED_TARGETS
 from retracker.train import build_module, main, train
 from retracker.training.optimisation import SOAP, Optimisation, onecycle
 from retracker.training.optimiser_state import can_continue, with_hyperparameters
