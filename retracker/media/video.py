@@ -142,7 +142,7 @@ def probe(path: str | Path) -> VideoInfo:
     with closing(_decode(path)) as frames:
         stream, first, _ = next(frames)
         height, width = first.height, first.width
-        aspect = Fraction(stream.sample_aspect_ratio or SQUARE)
+        aspect = _fraction(stream.sample_aspect_ratio or SQUARE)
         if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
         count = stream.frames or None
@@ -448,7 +448,11 @@ def _rate(stream: av.VideoStream) -> Fraction:
     rate, most = stream.average_rate, stream.base_rate
     if rate and most and rate >= 2 * most:  # DV's header counts ticks
         rate = most
-    return Fraction(rate or stream.guessed_rate or UNKNOWN_FPS)
+    return _fraction(rate or stream.guessed_rate or UNKNOWN_FPS)
+
+
+def _fraction(ratio: av.AVRational | Fraction) -> Fraction:
+    return Fraction(ratio.numerator, ratio.denominator)
 
 
 def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:

@@ -31,7 +31,7 @@ def make_app(net):
 @pytest.fixture
 def connect(make_app):
     """Starts a server that runs until the test ends, and returns its client."""
-    client = pytest.importorskip("starlette.testclient", reason="needs httpx").TestClient
+    client = pytest.importorskip("starlette.testclient", reason="needs httpx2").TestClient
     with ExitStack() as stack:
         yield lambda hosts: stack.enter_context(client(make_app(hosts), base_url="http://localhost:7860"))
 

@@ -58,7 +58,7 @@ def folder(filmed, tmp_path):
 def start(make_app, folder):
     @contextmanager
     def started():
-        client = pytest.importorskip("starlette.testclient", reason="needs httpx").TestClient
+        client = pytest.importorskip("starlette.testclient", reason="needs httpx2").TestClient
         with client(make_app(None, videos=folder)) as connected:
             yield Study(connected)
 

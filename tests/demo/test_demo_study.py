@@ -16,6 +16,7 @@ from pathlib import Path
 from shutil import copyfile, copytree, rmtree
 from unittest.mock import Mock
 
+import httpx2
 import numpy as np
 import pytest
 from packed_points import unpacked
@@ -461,7 +462,6 @@ def test_too_many_videos_are_refused_unread(make_app, tmp_path):
 
 @pytest.mark.slow
 def test_a_killed_server_loses_no_label_that_it_has_answered(start, untracked, detector, tmp_path):
-    httpx = pytest.importorskip("httpx")
     folder, rng = copytree(untracked, tmp_path / "videos"), random.Random(0)
     line = [
         sys.executable,
@@ -488,12 +488,12 @@ def test_a_killed_server_loses_no_label_that_it_has_answered(start, untracked, d
         with subprocess.Popen(line, stdout=subprocess.PIPE, env=environment) as server:
             try:
                 address = re.search(rb"http://127\S+", server.stdout.readline())[0].decode()
-                app = App(httpx.Client(base_url=address, timeout=None, trust_env=False))
+                app = App(httpx2.Client(base_url=address, timeout=None, trust_env=False))
                 while waits_for_tracking and app.videos()[0]["condition"] == "waiting":
                     time.sleep(0.1)
                 label(app)
                 threading.Timer(rng.random(), server.kill).start()
-                with closing(app.client), suppress(httpx.TransportError):
+                with closing(app.client), suppress(httpx2.TransportError):
                     while True:
                         label(app)
             finally:

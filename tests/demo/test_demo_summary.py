@@ -50,7 +50,7 @@ def study(make_app, clip, walk, tmp_path):
     for name in "abc":
         (tmp_path / "mice" / name).mkdir(parents=True)
         copyfile(clip, tmp_path / "mice" / name / "day.mp4")
-    client = pytest.importorskip("starlette.testclient", reason="needs httpx").TestClient
+    client = pytest.importorskip("starlette.testclient", reason="needs httpx2").TestClient
     with client(make_app(None, videos=tmp_path / "mice")) as connected:
         study = Study(connected)
         for url in study.urls[:2]:

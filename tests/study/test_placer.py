@@ -64,8 +64,7 @@ def with_stamp(image):
 
 def write(path, frames, codec="libx264", key_every=250, aspect=Fraction(1)):
     with av.open(str(path), "w") as file:
-        stream = file.add_stream(codec, rate=30)
-        stream.height, stream.width = frames[0].shape
+        stream = file.add_stream(codec, rate=30, height=frames[0].shape[0], width=frames[0].shape[1])
         stream.codec_context.gop_size = key_every
         stream.codec_context.sample_aspect_ratio = aspect
         for frame in frames:

@@ -157,8 +157,9 @@ def test_layouts_lay_out_points_by_the_frames_size(model, sample):
 def test_a_query_after_the_first_fragment_of_a_fragmented_file_is_tracked(model, sample, tmp_path):
     path = tmp_path / "fragmented.mp4"
     with av.open(str(path), "w", options={"movflags": "frag_keyframe"}) as container:
-        stream = container.add_stream("libx264", rate=10, options={"g": "2"})
-        stream.height, stream.width, stream.pix_fmt = 64, 64, "yuv420p"
+        stream = container.add_stream(
+            "libx264", rate=10, options={"g": "2"}, height=64, width=64, pix_fmt="yuv420p"
+        )
         for picture in sample.video:
             frame = av.VideoFrame.from_ndarray(picture.permute(1, 2, 0).numpy(), format="rgb24")
             container.mux(stream.encode(frame))
