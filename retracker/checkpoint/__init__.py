@@ -32,6 +32,7 @@ from retracker.checkpoint.pretrained import read_torch as read_torch
 from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import with_settings
 from retracker.defaults import usual_defaults
+from retracker.media.files import exists
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
 FORMAT_VERSION = 15  # of .ckpt and .safetensors files; earlier ones do not state theirs
@@ -97,7 +98,7 @@ def resolve(source: str | Path) -> Path:
     path = Path(source).expanduser()
     if path.is_dir():
         raise FileNotFoundError(f"{path} is a directory: give the file itself, such as {path / 'last.ckpt'}")
-    if not path.is_file():
+    if not exists(path):
         names = ", ".join(known) or "none in this installation"
         raise FileNotFoundError(
             f"there is no checkpoint {str(source)!r}: give a .ckpt or .safetensors file, "

@@ -19,7 +19,7 @@ from typing import BinaryIO
 import torch
 
 from retracker.checkpoint.pretrained import read_torch
-from retracker.media.files import replacing
+from retracker.media.files import entries, replacing
 
 MARK = b"sha256:"
 COMMENT = len(MARK) + 64  # bytes: the mark and hexadecimal digits
@@ -118,7 +118,7 @@ def survey(directory: str | Path) -> tuple[Path | None, dict[Path, str]]:
         except ValueError as error:
             damaged[path] = str(error)
 
-    for path in sorted(Path(directory).glob("*.ckpt")):
+    for path in entries(Path(directory), "*.ckpt"):
         age = int(last[1] or 0) if (last := LAST.fullmatch(path.name)) else inf
         with noting_damage(path):
             order.append((-steps_of(path), age, -path.stat().st_mtime_ns, path))

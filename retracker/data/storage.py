@@ -26,7 +26,7 @@ from torch import Tensor
 from retracker.data.cache import DiskCache
 from retracker.data.safe_pickle import BROKEN, read_npy_header, reason_of
 from retracker.host import Outage
-from retracker.media.files import archive_read, existing_file
+from retracker.media.files import archive_read, existing_file, exists
 from retracker.media.image import read_frame
 
 CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches outlive releases
@@ -95,7 +95,7 @@ class Storage:
     def exists(self, path: str) -> bool:
         """Whether there is a file or folder of that name."""
         if self.local:
-            return (self.local / path).exists()
+            return exists(self.local / path)
         try:
             self._retry(path, lambda files, place: files.info(place))  # exists() says no in an outage, too
         except FileNotFoundError, NotADirectoryError:

@@ -209,10 +209,27 @@ def folded(name: str) -> str:
     return normalize("NFC", name).casefold()
 
 
+def exists(path: Path) -> bool:
+    """As ``Path.exists``, but raises the OSError of a drive that fails, instead of denying the file."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True
+
+
+def entries(folder: Path, pattern: str = "*") -> list[Path]:
+    """As a sorted ``Path.glob`` of one folder, but raises the OSError of a drive that fails."""
+    try:
+        return sorted(path for path in folder.iterdir() if path.match(pattern))
+    except FileNotFoundError, NotADirectoryError, PermissionError:
+        return []
+
+
 def existing_file(path: str | Path) -> Path:
     """Raise FileNotFoundError for a missing file, and ValueError for a folder or an empty file."""
     path = Path(path)
-    if not path.exists():
+    if not exists(path):
         link = f"; it is a link to {os.readlink(path)}" if path.is_symlink() else ""
         raise FileNotFoundError(f"{path}: no such file{link}")
     if path.is_dir():

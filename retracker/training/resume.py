@@ -16,6 +16,7 @@ from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_o
 from retracker.checkpoint.pretrained import check_fit, enumerate_names, read_torch
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
+from retracker.media.files import entries, exists
 from retracker.training.fine_tuning import train_only
 from retracker.training.module import trainable
 from retracker.training.summary import read_record
@@ -92,8 +93,8 @@ def latest_from(path: Path, directory: Path) -> Path:
 
 def check_empty(directory: Path) -> None:
     """Raise ValueError if a new run would overwrite the checkpoints of another one."""
-    kept = [path.name for path in sorted(directory.glob("*.ckpt")) if LAST.fullmatch(path.name)]
-    kept += ["best.ckpt"] if (directory / "best.ckpt").exists() else []
+    kept = [path.name for path in entries(directory) if LAST.fullmatch(path.name)]
+    kept += ["best.ckpt"] if exists(directory / "best.ckpt") else []
     if kept:
         raise ValueError(
             f"{directory}: holds {', '.join(kept)} of another run: use resume=auto to continue it, or "
@@ -110,8 +111,8 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
     if output.name != cfg.paths.date:
         return None
     model = to_dict(cfg.model)
-    runs = {path.parents[1] for path in output.parent.glob("*/checkpoints/*.ckpt*")}
     with read_errors_explained():
+        runs = [run for run in entries(output.parent) if entries(run / "checkpoints", "*.ckpt*")]
         for run in sorted(runs, key=last_active, reverse=True):
             found = newest_valid(run / "checkpoints")
             if found is None:

@@ -69,6 +69,25 @@ def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path
     assert resume_in("two", second) == str(second)
 
 
+@pytest.mark.parametrize("search", ["in the run", "among the runs", "by path"])
+def test_a_drive_that_fails_is_not_taken_for_one_without_checkpoints(tmp_path, monkeypatch, search):
+    monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
+    cfg = compose_config("train", [f"resume={tmp_path / 'last.ckpt' if search == 'by path' else 'auto'}"])
+
+    def failing(call):
+        def on_the_drive(path, *more, **options):
+            if str(path).startswith(str(tmp_path)):
+                raise OSError(errno.EIO, "Input/output error")
+            return call(path, *more, **options)
+
+        return on_the_drive
+
+    with monkeypatch.context() as patch, pytest.raises(RunFailed, match="Input/output error.*start again"):
+        patch.setattr(os, "scandir", failing(os.scandir))
+        patch.setattr(os, "stat", failing(os.stat))
+        (run_to_resume if search == "among the runs" else checkpoint_to_resume)(cfg)
+
+
 def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeypatch):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
     cfg = compose_config("train", ["+experiment=tracking", "resume=auto"])
