@@ -60,9 +60,11 @@ install_retracker() {
     if [[ -z "$newest" ]]; then cat "${lists[@]}" | tee "$stamp" >"$stamp${extra:+-$extra}"; fi
 }
 
-# A compute node may have no network: an interpreter that imports this module is taken as it is, however it was filled.
+# A compute node may have no network: an interpreter that imports this module is taken as it is, however it was filled,
+# and an environment of another Python is not emptied.
 install_unless_importable() {
-    if [[ -n "${RETRACKER_NEWEST:-}" ]] || ! is_required_python "$PYTHON" || ! "$PYTHON" -c "import $1" >/dev/null 2>&1; then
+    if [[ -x "$PYTHON" ]]; then refuse_another_python; fi
+    if [[ -n "${RETRACKER_NEWEST:-}" ]] || ! "$PYTHON" -c "import $1" >/dev/null 2>&1; then
         PYTHON="$VENV/bin/python"
         install_retracker
     fi

@@ -26,8 +26,12 @@ choose_python() {
         PYTHON=.venv/bin/python
         [[ -x "$PYTHON" ]] || PYTHON=$(find_python)
     fi
+    refuse_another_python
+}
+
+refuse_another_python() {
     if ! is_required_python "$PYTHON"; then
-        echo "ReTracker needs Python $PYTHON_VERSION, which $PYTHON is not: make a new environment, as docs/training.md says." >&2
+        echo "ReTracker needs Python $PYTHON_VERSION, which $PYTHON is not: make a new environment, as docs/install.md says." >&2
         return 2
     fi
 }

@@ -91,9 +91,12 @@ def test_a_folder_that_is_no_virtual_environment_is_never_emptied(clone):
     assert "no virtual environment" in install(clone).stderr and not notes(clone / "calls.txt")
 
 
-def test_a_script_that_installs_nothing_names_an_outdated_environment(clone):
+@pytest.mark.parametrize("command", ["run_a100.sh tracking", "scripts/evaluate.sh tiny data"])
+def test_a_script_for_compute_nodes_names_an_outdated_environment_and_leaves_it(clone, command):
     add_environment(clone, "3.11.2")
-    done = run(clone, "run_a100.sh", "tracking")
+    write_python(clone / f"bin/python{VERSION}", MAKES_AN_ENVIRONMENT)
+    done = run(clone, *command.split())
+    assert not notes(clone / "calls.txt")
     assert done.returncode == 2 and f"Python {VERSION}, which .venv/bin/python is not" in done.stderr
 
 
