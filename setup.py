@@ -74,7 +74,7 @@ setup(
             "roifile>=2024.9.15",
             "ruff==0.17.8",
             "setuptools>=77",
-            "starlette>=0.40",
+            "starlette>=1.2",  # its test client takes httpx2
             "types-PyYAML",
             "uvicorn>=0.30",
             "wandb>=0.32",

@@ -109,10 +109,10 @@ const answers = new Answers(review, {
   render: () => render(),
 });
 const tracking = new Tracking({
-  found: (frames, activity) => {
+  found: (frames) => {
     for (const found of frames) points.record(found);
     recorded += frames.length;
-    if ($("follow").checked && !player.playing && steps.current !== "review" && activity !== "detecting") player.seek(frames.at(-1).t);
+    if ($("follow").checked && !player.playing && steps.current !== "review") player.seek(frames.at(-1).t);
     render();
   },
   ended: (progress) => {

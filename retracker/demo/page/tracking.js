@@ -5,7 +5,7 @@ import { own } from "./api.js";
 const PAUSE_MS = 120;
 
 export class Tracking {
-  // Callbacks in `on`: found(answers, activity) as they come, ended(progress) once
+  // Callbacks in `on`: found(answers) as they come, ended(progress) once
   constructor(on) {
     this.on = on;
     this.watched = 0; // which job is watched: an older one's answers are no longer wanted
@@ -30,7 +30,7 @@ export class Tracking {
     this.show(progress);
     try {
       while (running(progress)) {
-        if (progress.found.length) this.on.found(progress.found, progress.activity);
+        if (progress.found.length) this.on.found(progress.found);
         else await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
         if (mine !== this.watched) return;
         progress = await own("GET", `/progress?since=${progress.next}`);

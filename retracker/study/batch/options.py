@@ -31,7 +31,7 @@ class TrackOptions:
 
     # For a detector.
     keyframes: Path | None = None
-    given_keyframes: Tensor | None = None  # rows (point, t, x, y), which the browser app gives
+    given_keyframes: "Tensor | None" = None  # rows (point, t, x, y), which the browser app gives
     animals: int | None = None
     every_frame: bool = False
     stills: bool = False
