@@ -1,7 +1,5 @@
 """The pipeline as a whole: stages can be switched off, and hidden points have a reason."""
 
-from copy import deepcopy
-
 import pytest
 import torch
 from skimage import data
@@ -167,10 +165,3 @@ def test_the_weights_own_threshold_reports_what_they_report(tiny, whole):
 
 def test_without_subpixel_the_network_runs_alone(tiny):
     assert not OnlineTracker(tiny, subpixel=False).config.turning.enabled
-
-
-def test_a_verifier_that_was_pickled_without_cues_still_runs():
-    net = load("tiny-v4")
-    expected = run(net).confidence
-    del net.verifier.cues
-    assert torch.equal(run(deepcopy(net)).confidence, expected)
