@@ -85,7 +85,7 @@ def test_poses_are_those_of_the_official_steps_bit_for_bit(count, far):
     inliers, *pose = official_pose(*map(metrics.normalised, points, CAMERAS, strict=True), 0.5 / 550)
     cv2.setRNGSeed(count)  # which changes nothing
     with nullcontext() if inliers else pytest.raises(NoSolutionError):
-        assert all(map(np.array_equal, opencv()(*points, CAMERAS, 0.5), pose, strict=True))
+        assert all(map(np.array_equal, opencv()(*points, CAMERAS, 0.5)[:2], pose, strict=True))
 
 
 @pytest.mark.parametrize("points", [np.full((20, 2), 100.0), np.zeros((20, 2)), np.c_[:20.0, :20.0]])
