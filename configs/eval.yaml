@@ -28,6 +28,9 @@ tracking: {} # overrides of retracker/stages/*/settings.py, such as tracking.ver
 match_threshold: null # minimum probability of a match (image pairs); null: the checkpoint's
 rotations: [0] # test-time augmentation by quarter turns; [0, 1, 2, 3]: keeps the most confident of four
 
+# Grey frames replace the middle of each video, and only the last frames are scored. These are as they were (covered),
+# rolled sideways (shifted), or those of another video (absent).
+gap: none # none, covered, shifted or absent
 limit: null # evaluate only n items, spread evenly over the benchmark; null: all
 quick: false # benchmarks that need no files: only a few items per group
 check_independence: false # also track points one by one, and mark a tracker whose results then differ

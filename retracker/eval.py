@@ -32,6 +32,7 @@ from omegaconf import DictConfig, ListConfig
 from rich.console import Console
 
 from retracker.benchmarks import report
+from retracker.benchmarks.gaps import GAPS, NO_GAP, GapBenchmark
 from retracker.benchmarks.methods import choices, methods_of, versions
 from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, find_files
@@ -135,6 +136,9 @@ def check_settings(cfg: DictConfig) -> None:
             raise ValueError(f"{key}: expected at least {least}, got {cfg[key]}")
     for key in report.THRESHOLDS:
         check_probability(key, cfg[key])
+    if cfg.gap not in (NO_GAP, *GAPS):
+        *others, last = NO_GAP, *GAPS
+        raise ValueError(f"gap: expected {', '.join(others)} or {last}, got {cfg.gap!r}")
     TrackingConfig().override(cfg.tracking)
     if cfg.independence.videos < 1 or cfg.independence.points < 1:
         raise ValueError("independence: expected at least 1 video and 1 point")
@@ -169,6 +173,10 @@ def prepare(cfg: DictConfig) -> Evaluation:
     benchmark: Benchmark = instantiate(cfg.benchmark, _convert_="all")
     if not len(benchmark):
         raise ValueError(f"{benchmark.name}: has no item to evaluate")
+    folder = cfg.name
+    if cfg.gap != NO_GAP:
+        benchmark = GapBenchmark(benchmark, cfg.gap)
+        folder += f"_gap_{cfg.gap}"
     if cfg.check_independence and benchmark.kind != "tracker":
         raise ValueError(f"check_independence: {benchmark.name} has no queries that could depend on others")
     indices = _limited(benchmark, cfg.limit)
@@ -190,7 +198,7 @@ def prepare(cfg: DictConfig) -> Evaluation:
     return Evaluation(
         benchmark=benchmark,
         methods=methods,
-        directory=output_dir(cfg, cfg.name, name, identity | {"contestants": methods[-1].settings}),
+        directory=output_dir(cfg, folder, name, identity | {"contestants": methods[-1].settings}),
         indices=indices,
         points_alone=dict.fromkeys(checked, cfg.independence.points),
         keep_predictions=cfg.save_predictions,
@@ -260,6 +268,8 @@ def evaluate_all(overrides: Sequence[str], cfg: DictConfig) -> None:
     if rank_and_world_size()[0] == 0:
         if done:
             settings = {key: value for key, value in to_dict(cfg).items() if key != "paths"}  # has a date
+            if cfg.gap == NO_GAP:  # only a gap gives the folder another name
+                del settings["gap"]
             path = output_dir(cfg, "eval_all", Path(cfg.ckpt).stem, settings) / "overview.md"
             table, markdown = report.overview_of(done)
             terminal().print(table)
@@ -274,26 +284,34 @@ def evaluate_all(overrides: Sequence[str], cfg: DictConfig) -> None:
 def configs_of_all(overrides: Sequence[str], common: DictConfig) -> tuple[dict[str, DictConfig], list[str]]:
     """The configuration of each benchmark whose files exist, and a message for each other one."""
     known = {kind: choices(kind) for kind in ("tracker", "matcher")}
-    for name in common.baselines or ():
-        if not any(name in names for names in known.values()):
-            there = "; ".join(f"{kind}s: {', '.join(names)}" for kind, names in known.items())
-            raise ValueError(f"baselines: there is no {name!r}; there are {there}")
+    _check_baselines(common.baselines or (), known)
     configs, absent = {}, []
     for name in choices("benchmark"):
         cfg = compose_config("eval", [*overrides, f"benchmark={name}"])
+        kind = getattr(get_class(cfg.benchmark._target_), "kind")  # noqa: B009
+        if kind == "matcher" and cfg.gap != NO_GAP:
+            absent.append(f"{name}: has pairs of images, and only a video can have a gap\n")
+            continue
         needs = cfg.benchmark.get("needs")  # rendered benchmarks need none
         if needs and not find_files(Storage(cfg.data_root, None), needs):
             absent.append(f"{name}: not in {cfg.data_root} ({' or '.join(needs)})\n")
             continue
         if common.paths.output_dir is not None:
             cfg.paths.output_dir = f"{common.paths.output_dir}/{name}"
-        kind = getattr(get_class(cfg.benchmark._target_), "kind")  # noqa: B009
         if cfg.baselines:  # those of its kind, or else the default ones
             cfg.baselines = [baseline for baseline in cfg.baselines if baseline in known[kind]] or None
         if kind == "matcher":  # these are for videos
             cfg.rotations, cfg.check_independence = [0], False
         configs[name] = cfg
     return configs, absent
+
+
+def _check_baselines(baselines: Sequence[str], known: Mapping[str, Sequence[str]]) -> None:
+    """Raise ValueError for a name that is ``known`` for no kind of method."""
+    for name in baselines:
+        if not any(name in names for names in known.values()):
+            there = "; ".join(f"{kind}s: {', '.join(names)}" for kind, names in known.items())
+            raise ValueError(f"baselines: there is no {name!r}; there are {there}")
 
 
 def terminal() -> Console:

@@ -85,8 +85,8 @@ class BadjaBenchmark(tracking.TrackBenchmark):
     """The seven videos, all of which must be there."""
 
     title = "BADJA"
-    columns = (DELTA_SEG, DELTA_3PX)
-    headline = columns
+    columns = (DELTA_SEG, DELTA_3PX, tracking.AJ_RD)
+    headline = (DELTA_SEG, DELTA_3PX)
     curves = ()
     lists_items = True
     ranked_by = DELTA_SEG.metric
@@ -146,6 +146,7 @@ class BadjaBenchmark(tracking.TrackBenchmark):
         return {
             DELTA_SEG.metric: share((distance < threshold) & scored, scored),
             DELTA_3PX.metric: share_within(distance, scored, NEAR_PX),
+            **tracking.score_returns(item, answer),
         }
 
     def picture(self, item: VideoSample, answer: Tracked, path: Path) -> Path:

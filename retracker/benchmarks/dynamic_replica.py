@@ -45,6 +45,7 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
         OCCLUDED,
         Column("delta_all", "delta_all"),
         SURVIVAL,
+        tracking.AJ_RD,
         *columns_at(THRESHOLDS, "<{} px", "pts_within_{}_visible"),
     )
     headline = (VISIBLE, OCCLUDED, SURVIVAL)
@@ -112,4 +113,4 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
         scores = {SURVIVAL.metric: survival(distance, visible, LOST)}
         for which, counted in (("visible", visible), ("occluded", ~visible), ("all", np.ones_like(visible))):
             scores |= tracking.deltas(distance, counted & begun, which)
-        return scores
+        return scores | tracking.score_returns(item, answer)

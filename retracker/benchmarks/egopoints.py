@@ -56,6 +56,7 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         Column("OOVA", "out_of_view_accuracy"),
         tracking.OA,
         Column("MTE px", "median_error", percent=False, better="lower"),
+        tracking.AJ_RD,
         *columns_at(THRESHOLDS, "<{} px", "pts_within_{}_avg"),
     )
     headline = (DELTA, DELTA_STAR, REIDENTIFIED, tracking.OA)
@@ -124,6 +125,7 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
             "out_of_view_accuracy": share((outside & ~placed_inside)[1:], outside[1:]),
             "occlusion_accuracy": share(correct & known, known),
             "median_error": median_trajectory_error(distance, valid),
+            **tracking.score_returns(item, answer),
         }
 
 

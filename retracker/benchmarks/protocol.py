@@ -106,6 +106,7 @@ class Column:
     metric: str
     percent: bool = True  # a fraction in [0, 1], shown times 100
     better: str = "higher"  # or "lower"
+    optional: bool = False  # tables leave it out if no item has a value
 
 
 def columns_at(thresholds: Sequence[int], heading: str, metric: str) -> tuple[Column, ...]:

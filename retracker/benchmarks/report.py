@@ -30,6 +30,7 @@ STYLES = {"heading": "italic", "baseline": "", "evaluated": "bold", "published":
 EMPHASIS = {"heading": "*", "evaluated": "**"}  # the same in markdown
 DEPENDENT = "†"  # after a name: see the footnote
 SUBSET = ": not comparable (subset)"  # after a name, because a row is often copied without its title
+GAP = ": not comparable (gap)"
 RULE = "its answer for a point depends on other points: not a valid entry by the benchmark's rules"
 UNITS = {"tracker": ("video", "frames/s"), "matcher": ("pair", "pairs/s")}  # of items and of speed
 THRESHOLDS = ("visible_threshold", "match_threshold")  # settings that are shown if they are given
@@ -61,7 +62,8 @@ class Row:
 def table_of(benchmark: Benchmark, results: Results, width: int = 120) -> Table:
     """A run's table for a terminal so many columns wide."""
     rows, notes = _contents(benchmark, results, limit=MAX_PUBLISHED)
-    names = [column.heading for column in benchmark.columns]
+    columns = _shown_columns(benchmark, results)
+    names = [column.heading for column in columns]
     wrapped = [re.sub(BREAKS, "\n", name) for name in names]
     layouts = [(names, NAME_WIDTH), *((wrapped[:n], MIN_NAME_WIDTH) for n in range(len(names), 0, -1))]
     for headings, name_width in layouts:
@@ -74,7 +76,7 @@ def table_of(benchmark: Benchmark, results: Results, width: int = 120) -> Table:
         for row in rows:
             if row.kind == "heading":
                 table.add_section()
-            cells = (row.name, *row.cells(benchmark.columns[:count]), row.speed, row.origin)
+            cells = (row.name, *row.cells(columns[:count]), row.speed, row.origin)
             table.add_row(*map(Text, cells), style=STYLES[row.kind])
         if Console(width=10_000).measure(table).minimum <= width:  # so wide that it squeezes no column
             break
@@ -84,9 +86,10 @@ def table_of(benchmark: Benchmark, results: Results, width: int = 120) -> Table:
 def markdown_of(benchmark: Benchmark, results: Results) -> str:
     """A run's table for a file: with all published rows, and without speed, which differs from run to run."""
     rows, notes = _contents(benchmark, results, limit=None)
-    headings = ["", *(column.heading for column in benchmark.columns), "from"]
+    columns = _shown_columns(benchmark, results)
+    headings = ["", *(column.heading for column in columns), "from"]
     rule = ["---", *["---:"] * (len(headings) - 1)]
-    body = [[_emphasised(row), *row.cells(benchmark.columns), row.origin] for row in rows]
+    body = [[_emphasised(row), *row.cells(columns), row.origin] for row in rows]
     return _document(_title(benchmark, results), _protocol(benchmark), [headings, rule, *body], notes)
 
 
@@ -144,6 +147,7 @@ def published_rows(benchmark: Benchmark) -> list[Row]:
     listing = content["benchmarks"].get(benchmark.name, UNLISTED)
     for entry in listing.get("rows", ()):
         reasons = [entry["category"]] if "category" in entry else []
+        reasons += ["without a gap"] if "gap" in benchmark.protocol else []
         for key, value in (listing.get("requires", {}) | entry.get("requires", {})).items():
             allowed = value if isinstance(value, list) else [value]
             if benchmark.protocol.get(key) not in allowed:
@@ -160,6 +164,12 @@ def published_rows(benchmark: Benchmark) -> list[Row]:
     return sorted(rows, key=lambda row: sign * row.values.get(main.metric, sign * math.inf))
 
 
+def _shown_columns(benchmark: Benchmark, results: Results) -> list[Column]:
+    """The benchmark's columns, without the optional ones that would be empty."""
+    measured = {name for result in results for name, x in result.means[ALL].items() if not math.isnan(x)}
+    return [column for column in benchmark.columns if column.metric in measured or not column.optional]
+
+
 def _best_published(benchmark: Benchmark) -> list[Row]:
     """The best comparable row, and the best online ones; each method once."""
     methods: dict[str, Row] = {}
@@ -172,9 +182,10 @@ def _best_published(benchmark: Benchmark) -> list[Row]:
 
 
 def _measured(benchmark: Benchmark, results: Results, group: str) -> list[Row]:
-    """A row for each method; the name is marked if its points depend on one another, or it saw a subset."""
+    """A row for each method; the name is marked if its points depend on one another, or it saw other data."""
     is_subset = benchmark.is_subset or len(results[0].scores) < len(benchmark)
-    remark = SUBSET if is_subset and published_rows(benchmark) else ""
+    reason = GAP if "gap" in benchmark.protocol else SUBSET if is_subset else ""
+    remark = reason if published_rows(benchmark) else ""
     percent, rows = {column.metric for column in benchmark.columns if column.percent}, []
     for result in results:
         kind = "evaluated" if result is results[-1] else "baseline"
@@ -254,7 +265,7 @@ def _weights(results: Results) -> Iterator[str]:
 
 def _notes(benchmark: Benchmark, results: Results) -> Iterator[str]:
     """Which methods passed the independence check, and what could not be measured."""
-    headings = {column.metric: column.heading for column in benchmark.columns}
+    headings = {column.metric: column.heading for column in _shown_columns(benchmark, results)}
     gaps: dict[tuple[str, ...], dict[str, list[str]]] = {}  # by items without a value: metrics, methods
     for result in results:
         if check := result.independence:

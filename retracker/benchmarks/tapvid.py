@@ -17,7 +17,6 @@ from jaxtyping import Bool, Float64, UInt8
 from retracker.benchmarks.orientations import ORIENTATIONS, ORIGINAL
 from retracker.benchmarks.protocol import Scores, Tracked, locate, size_of
 from retracker.benchmarks.tracking import (
-    AJ_RD,
     STRIDE,
     Resolution,
     TrackBenchmark,
@@ -30,7 +29,7 @@ from retracker.data.datasets.kubric import Kubric
 from retracker.data.datasets.tapvid import TapVid
 from retracker.geometry.coords import rescale
 from retracker.media.image import as_video, resize_lanczos
-from retracker.metrics.tracks import METRIC_SIZE, RETURNS, at_metric_size, redetection_jaccard
+from retracker.metrics.tracks import METRIC_SIZE, RETURNS
 from retracker.types import Queries, VideoSample
 from retracker.visualize.panels import spread_evenly
 
@@ -104,8 +103,7 @@ class TapVidBenchmark(ResizedBenchmark):
         self.is_subset = len(self) < max(len(items), AVAILABLE.get(subset, num_videos))
         if len(self) != num_videos:
             self.title += f" ({self.protocol['videos']} videos)"
-        if subset == "robotap" and query_mode == "first":  # AJ_RD is published for long videos
-            self.columns = (*self.columns, AJ_RD)
+        if subset == "robotap" and query_mode == "first":  # here AJ_RD stands beside published values
             self.protocol["AJ_RD"] = RETURNS
         self._limit_frames(max_frames)
         self.orientations = [ORIGINAL] * len(self)  # of each item
@@ -180,15 +178,6 @@ class TapVidBenchmark(ResizedBenchmark):
             name=f"tapvid/{self.subset}/{self.items[index]}",
         )
         return ORIENTATIONS[self.orientations[index]](clip)
-
-    def score(self, item: VideoSample, answer: Tracked) -> Scores:
-        """TAP-Vid's metrics; for RoboTAP also Jaccard after re-detection."""
-        scores = super().score(item, answer)
-        if AJ_RD not in self.columns:
-            return scores
-        error = at_metric_size(answer.tracks - item.tracks, item.video).norm(dim=-1).numpy()
-        returns = redetection_jaccard(error, answer.visible.numpy(), item.visible.numpy())
-        return {**scores, AJ_RD.metric: returns[AJ_RD.metric]}
 
 
 def _indices_of(videos: Sequence[str] | None, items: Sequence[str]) -> list[int]:

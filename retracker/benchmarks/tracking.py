@@ -36,6 +36,7 @@ from retracker.metrics.tracks import (
     Distances,
     Mask,
     at_metric_size,
+    redetection_scores,
     share_within,
     tapvid_metrics,
 )
@@ -61,7 +62,7 @@ MODES = MappingProxyType(  # which queries there are, and which frames count
 AJ = Column("AJ", "average_jaccard")
 DELTA = Column("delta_avg", "average_pts_within_thresh")
 OA = Column("OA", "occlusion_accuracy")
-AJ_RD = Column("AJ_RD", "average_jaccard_redetection")
+AJ_RD = Column("AJ_RD", "average_jaccard_redetection", optional=True)
 MASKS = ("visible", "labelled", "located")
 LABELS = ("tracks", *MASKS)  # the fields of a sample with axes T N
 
@@ -72,7 +73,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
     kind = "tracker"
     default_baselines: ClassVar[Sequence[str]] = ("stay", "lucas_kanade")
     query_mode = "first"  # or "strided": points are also tracked back in time
-    columns: Sequence[Column] = (AJ, DELTA, OA, *columns_at(THRESHOLDS, "<{} px", "pts_within_{}"))
+    columns: Sequence[Column] = (AJ, DELTA, OA, AJ_RD, *columns_at(THRESHOLDS, "<{} px", "pts_within_{}"))
     headline: Sequence[Column] = (AJ, DELTA, OA)
     curves: Sequence[Curve] = (
         Curve("visible points found within", "pts_within_{}", THRESHOLDS, UNIT),
@@ -104,7 +105,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
         return where(torch.arange(length)[:, None] < queries[:, 0], backward, forward)
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
-        return score_clip(item, answer, self.query_mode)
+        return score_clip(item, answer, self.query_mode) | score_returns(item, answer)
 
     def arrays(self, item: VideoSample, answer: Tracked) -> Mapping[str, np.ndarray]:
         """Tracks and queries (t, x, y) in px of the video that was tracked."""
@@ -156,6 +157,11 @@ def score_clip(sample: VideoSample, tracked: Tracked, query_mode: str = "first")
     if not sample.labelled.all() or (sample.visible & ~sample.located).any():
         raise ValueError(f"{sample.name}: ground truth is incomplete, TAP-Vid metrics need all of it")
     return tapvid_metrics(sample, tracked, query_mode)
+
+
+def score_returns(sample: VideoSample, tracked: Tracked) -> dict[str, float]:
+    """AJ_RD of one clip, in [0, 1]; NaN if no point returns."""
+    return {AJ_RD.metric: redetection_scores(tracked, sample)[AJ_RD.metric]}
 
 
 def queries_txy(sample: VideoSample) -> Float[Tensor, "N 3"]:

@@ -101,6 +101,11 @@ class TracksFolderBenchmark(WatchedBenchmark):
         if review:
             self._follow_the_list()
 
+    @property
+    def is_clicked_once(self) -> bool:
+        """Whether trackers are given no other label of a point than its first."""
+        return self.keyframe_every is None and self.clicks == 1 and not self.review
+
     def _follow_the_list(self) -> None:
         if self.keyframe_every is not None or self.clicks > 1:
             raise ValueError("benchmark.review: cannot be combined with keyframe_every or clicks")
@@ -143,6 +148,9 @@ class TracksFolderBenchmark(WatchedBenchmark):
         known = [mask for mask in (masks.labelled, masks.located) if mask is not None]
         has_position = np.isfinite(stored.tracks).all(-1)
         visible = torch.from_numpy(np.all([masks.visible, has_position, *known], axis=0))
+        hidden = torch.from_numpy(
+            ~masks.visible if masks.labelled is None else ~masks.visible & masks.labelled
+        )
         points = visible.any(0).nonzero()[:, 0]
         if not len(points):
             raise ValueError(f"{storage.where(clip.labels)}: no point is labelled visible in any frame")
@@ -157,7 +165,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
             queries=Queries(xy=tracks[first, torch.arange(len(first))], frame=first),
             tracks=tracks,
             visible=visible,
-            labelled=visible,
+            labelled=visible | hidden[:, points],
             located=visible,
             name=f"{self.name}/{clip.folder}",
             tolerance=self._tolerance_of(clip.labels, source.size()),

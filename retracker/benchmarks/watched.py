@@ -28,11 +28,13 @@ from retracker.benchmarks.protocol import (
     as_tracked,
 )
 from retracker.benchmarks.tracking import (
+    AJ_RD,
     DRAWN_POINTS,
     FRAMES_PER_SECOND,
     TrackBenchmark,
     checked_answer,
     queries_txy,
+    score_returns,
 )
 from retracker.media.image import write_image
 from retracker.media.sources import FrameSource
@@ -100,8 +102,8 @@ class WatchedBenchmark(TrackBenchmark, ABC):
     """Its items are ``LabelledVideo``."""
 
     default_baselines = ("lucas_kanade_plain",)
-    columns: Sequence[Column] = (RIGHT, WRONG, SURE_AND_WRONG, CORRECTIONS)
-    headline = columns
+    headline: Sequence[Column] = (RIGHT, WRONG, SURE_AND_WRONG, CORRECTIONS)
+    columns: Sequence[Column] = (*headline, AJ_RD)
     curves = ()
     ranked_by = RIGHT.metric
     min_distance: float | None = None  # pixels between points, for trackers that are given keyframes
@@ -127,7 +129,12 @@ class WatchedBenchmark(TrackBenchmark, ABC):
         corrections = (
             float(answer.corrected[counted].double().mean()) if isinstance(answer, Watched) else math.nan
         )
-        return {**shares, CORRECTIONS.metric: corrections, "weight": item.weight}
+        return {
+            **shares,
+            CORRECTIONS.metric: corrections,
+            **score_returns(item, answer),
+            "weight": item.weight,
+        }
 
     def summarise(self, scores: Sequence[Scores]) -> Scores:
         """Weighted means, so that each kind counts alike however many videos it has."""

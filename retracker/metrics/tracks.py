@@ -94,20 +94,38 @@ def after_query(truth: VideoSample) -> Bool[Tensor, "*B T N"]:
     return frame[:, None] > truth.queries.frame[..., None, :]
 
 
-def redetection_jaccard(distance: Distances, pred_visible: Mask, visible: Mask) -> dict[str, float]:
+def redetection_scores(prediction: Tracks, truth: VideoSample) -> dict[str, float]:
+    """``redetection_jaccard`` of one clip (T N), wherever its labels can tell.
+
+    Left out are points that are hidden at their query, and what precedes the query of a point seen earlier.
+    """
+    frame = torch.arange(len(truth.visible))[:, None]
+    before_query = frame < truth.queries.frame
+    shown_at_query = (truth.visible & (frame == truth.queries.frame)).any(0)
+    seen_earlier = (truth.visible & before_query).any(0)
+    known = is_known(truth) & shown_at_query & ~(before_query & seen_earlier)
+    distance = at_metric_size(prediction.tracks - truth.tracks, truth.video).norm(dim=-1)
+    return redetection_jaccard(*(x.numpy() for x in (distance, prediction.visible, truth.visible, known)))
+
+
+def redetection_jaccard(
+    distance: Distances, pred_visible: Mask, visible: Mask, known: Mask | None = None
+) -> dict[str, float]:
     """TAPNext++'s AJ_RD: Jaccard from a point's return to the end of the video, over returns and thresholds.
 
     A return is a visible frame after hidden ones, longer than any earlier absence of the point; one that is
     first visible after frame 0 was absent until then. Here, unlike elsewhere, a tie at a threshold is a hit.
-    ``distance`` is in px at 256 x 256.
+    ``distance`` is in px at 256 x 256. Frames that are not ``known`` are not scored and lengthen no absence.
 
     Returns ``redetection_<d>``, over absences of d frames or more, and ``average_jaccard_redetection``, the
     mean of those; NaN without returns.
     """
+    known = np.ones_like(visible) if known is None else known
+    visible, pred_visible = visible & known, pred_visible & known
     # For how many frames each point was hidden right before a frame in which it returns; elsewhere 0.
-    frame = np.arange(len(visible))[:, None]
-    absence = np.where(visible, frame - 1 - _largest_before(np.where(visible, frame, -1), -1), 0)
-    is_return = absence > _largest_before(absence, 0)
+    num_hidden = np.cumsum(known & ~visible, axis=0)
+    absence = np.where(visible, num_hidden - _largest_before(np.where(visible, num_hidden, 0)), 0)
+    is_return = absence > _largest_before(absence)
     of_thresholds = []
     for threshold in THRESHOLDS:
         correct = (distance <= threshold) & visible
@@ -119,13 +137,13 @@ def redetection_jaccard(distance: Distances, pred_visible: Mask, visible: Mask) 
     for least in ABSENCES:
         chosen = jaccard[is_return & (absence >= least)]
         metrics[f"redetection_{least}"] = float(chosen.mean()) if chosen.size else float("nan")
-    known = [value for value in metrics.values() if not np.isnan(value)]
-    return metrics | {"average_jaccard_redetection": sum(known) / len(known) if known else float("nan")}
+    values = [value for value in metrics.values() if not np.isnan(value)]
+    return metrics | {"average_jaccard_redetection": sum(values) / len(values) if values else float("nan")}
 
 
-def _largest_before(values: Int[np.ndarray, "T N"], first: int) -> Int[np.ndarray, "T N"]:
-    """The largest value of all earlier frames; ``first`` in frame 0."""
-    return np.concatenate([np.full_like(values[:1], first), np.maximum.accumulate(values, axis=0)[:-1]])
+def _largest_before(values: Int[np.ndarray, "T N"]) -> Int[np.ndarray, "T N"]:
+    """The largest value of all earlier frames; 0 in frame 0."""
+    return np.concatenate([np.zeros_like(values[:1]), np.maximum.accumulate(values, axis=0)[:-1]])
 
 
 def share_within(distance: Distances, counted: Mask, threshold: float | int) -> float:

@@ -64,27 +64,31 @@ def test_the_area_is_that_of_the_red_pixels_in_each_labelled_frame(benchmark):
     assert benchmark.read(0).area.tolist() == [32 * 32, 0, 80 * 80, 40 * 40]
 
 
+def deltas(scores):
+    return [scores["delta_seg"], scores["delta_3px"]]
+
+
 def test_the_scores_are_as_computed_by_hand(benchmark):
     # Points that stay are 0 and 12 px off where the threshold is 16 px, then 12 and 4 px where it is 8 px.
-    assert score(benchmark, method=stay) == {"delta_seg": 3 / 4, "delta_3px": 1 / 4}
+    assert deltas(score(benchmark, method=stay)) == [3 / 4, 1 / 4]
 
 
 @pytest.mark.parametrize(("px", "expected"), [(2.5, [1, 1]), (3, [1, 0]), (8, [0.5, 0]), (16, [0, 0])])
 def test_a_position_on_a_threshold_is_a_miss(benchmark, px, expected):
     item = benchmark.read(0)
     answer = tracked(item.tracks + torch.tensor([0.0, px]))
-    assert list(benchmark.score(item, answer).values()) == expected
+    assert deltas(benchmark.score(item, answer)) == expected
 
 
 def test_the_visibility_of_the_tracker_does_not_count(benchmark):
     item = benchmark.read(0)
     answer = tracked(item.tracks, torch.zeros_like(item.visible))
-    assert benchmark.score(item, answer) == {"delta_seg": 1, "delta_3px": 1}
+    assert deltas(benchmark.score(item, answer)) == [1, 1]
 
 
 def test_the_order_of_the_entries_does_not_matter(root):
     change_labels(root, list.reverse)
-    assert score(open_benchmark("badja", root), method=stay) == {"delta_seg": 3 / 4, "delta_3px": 1 / 4}
+    assert deltas(score(open_benchmark("badja", root), method=stay)) == [3 / 4, 1 / 4]
 
 
 @pytest.mark.parametrize(("positions", "is_subset"), [(4, False), (5, True)])

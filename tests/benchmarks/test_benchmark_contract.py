@@ -10,7 +10,9 @@ import torch
 from benchmark_files import scene_of
 from benchmarking import open_benchmark, score, settings_of
 
+from retracker.benchmarks.gaps import GAPS, GapBenchmark
 from retracker.benchmarks.report import published_rows
+from retracker.benchmarks.tracking import AJ_RD
 from retracker.data.datasets import synthetic
 
 LOFTR = "loftr: OpenCV RANSAC, 0.5 px"
@@ -67,6 +69,7 @@ def test_a_benchmark_lists_reads_and_scores_its_items(root_of, layout, tmp_path)
     scores = score(benchmark)
     found = benchmark.summarise([scores])
     assert benchmark.ranked_by in scores and set(benchmark.headline) <= set(benchmark.columns)
+    assert (AJ_RD in benchmark.columns) == (benchmark.kind == "tracker")
     assert {curve.metric.format(t) for curve in benchmark.curves for t in curve.thresholds} <= set(found)
     for column in benchmark.columns:
         if column.metric not in ("matches", "inliers") and not math.isnan(found[column.metric]):
@@ -75,6 +78,18 @@ def test_a_benchmark_lists_reads_and_scores_its_items(root_of, layout, tmp_path)
         with pytest.raises(FileNotFoundError, match="has nothing of .*; expected ") as told:
             open_benchmark(name, tmp_path, *options)
         assert needs[0] in str(told.value)
+
+
+@pytest.mark.parametrize(
+    "name", ["tapvid_davis_strided", "kubric_val", "pointodyssey", "egopoints", "dynamic_replica", "badja"]
+)
+def test_the_truth_is_never_wrong_after_a_gap(root_of, name, monkeypatch):
+    for constant, value in {"NUM_FIRST": 1, "NUM_LAST": 1, "LAST": slice(-1, None)}.items():  # short files
+        monkeypatch.setattr(f"retracker.benchmarks.gaps.{constant}", value)
+    source = open_benchmark(name, root_of(name))
+    for gap in GAPS:
+        scores = score(GapBenchmark(source, gap))
+        assert (scores.get("right", 1), scores["wrong"], scores["occlusion_accuracy"]) == (1, 0, 1), gap
 
 
 @pytest.mark.parametrize("words", ["megadepth1500", "scannet1500", "scannet1500 protocol=roma", "yfcc"])

@@ -92,11 +92,11 @@ def test_published_numbers_are_read_with_their_conditions_and_fit_into_a_termina
 def test_fractions_are_percentages_and_what_does_not_fit_is_left_to_the_file():
     timed = replace(result("[red]mine|yours", 0.63649), per_second=12.3)
     text, file = both(timed)
-    assert f"[red]mine|yours {'63.6 ' * 8}12.3 here" in text and "[red]mine\\|yours" in file
+    assert f"[red]mine|yours {'63.6 ' * 9}12.3 here" in text and "[red]mine\\|yours" in file
     assert "12.3" not in file and "none are listed" in text and "independence" not in text
     narrow = rendered(report.table_of(VIDEOS, [timed], width=64), width=64)
     assert f"yours {'63.6 ' * 4}12.3 here" in narrow
-    assert "no room here for <2 px, <4 px, <8 px, <16 px: see table.md" in narrow
+    assert "no room here for <1 px, <2 px, <4 px, <8 px, <16 px: see table.md" in narrow
     text, file = both(result("sift", 0.5, 2, PAIRS, matches=[1200, 1300], inliers=[9, 9.5]), benchmark=PAIRS)
     assert f"sift {'50.0 ' * 4}1250 9.25 {'50.0 ' * 3}here" in text
     assert "preset: roma; thresholds_px: 0.5; shuffle: yes; samples: none" in file
@@ -111,7 +111,7 @@ def test_published_rows_are_ranked_cited_and_set_apart_if_they_are_not_comparabl
     for text in both(result()):
         assert sorted(names, key=text.index) == names and "from reading its code" in text
         assert "[1] page: there" in text and "[2] paper: table 1" in text
-    assert f"High† (2025) 63.2 {'– ' * 7}[1, 2]" in both(result())[0]
+    assert f"High† (2025) 63.2 {'– ' * 8}[1, 2]" in both(result())[0]
     publish(rows=[row(f"Method{i}", 1.0 + i) for i in range(30)])
     text, file = both(result())
     assert text.count("Method") == 10 and "Method29" in text and "20 more published rows" in text
@@ -161,6 +161,13 @@ def test_weights_groups_and_undefined_items_are_named():
     text = both(replace(result(count=3), groups={"a": "easy", "b": "easy", "c": "hard"}, means=means))[0]
     expected = "easy (2 videos) ours 80.0 here hard (1 video) ours 20.0 here all (3 videos) ours 60.0 here"
     assert expected in text.replace("– ", "")
+
+
+@pytest.mark.usefixtures("publish")
+@pytest.mark.parametrize(("values", "is_shown"), [([0.5, math.nan], True), ([math.nan] * 2, False)])
+def test_aj_rd_is_shown_if_any_point_returns(values, is_shown):
+    for text in both(result(count=2, average_jaccard_redetection=values)):
+        assert ("AJ_RD" in text) == is_shown
 
 
 def test_the_overview_has_the_main_numbers_and_the_best_comparable_rows(publish):

@@ -199,7 +199,7 @@ def test_robotap_also_measures_points_that_return(tmp_path):
     answer = tracked(item.tracks.float(), item.visible)
     answer.tracks[5, 0, 0] += 16.5  # px
     assert benchmark.score(item, answer)["average_jaccard_redetection"] == pytest.approx(1 / 3, abs=1e-15)
-    assert benchmark.columns[-1].heading == "AJ_RD" and "AJ_RD" in benchmark.protocol
+    assert "AJ_RD" in benchmark.protocol
 
 
 def test_kubric_leaves_out_tracks_with_gaps_and_hides_points_outside_the_frame(tmp_path):

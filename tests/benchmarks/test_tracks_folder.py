@@ -65,6 +65,14 @@ def test_a_resting_point_is_right_then_doubtful_then_wrong(tmp_path):
     assert [scores[name] for name in ("right", "wrong", "sure")] == pytest.approx([0.1, 0.8, 0.8])
 
 
+@pytest.mark.parametrize(("is_labelled", "expected"), [(True, 1.0), (False, math.nan)])
+def test_a_point_returns_if_it_was_labelled_as_hidden(tmp_path, is_labelled, expected):
+    visible = np.arange(11)[:, None] != 5
+    root = write_clip(tmp_path, "a", speed=0.0, visible=visible, labelled=visible | is_labelled)
+    scores = score(open_benchmark("tracks_folder", root), method=Resting())
+    assert scores["average_jaccard_redetection"] == pytest.approx(expected, nan_ok=True)
+
+
 def test_a_point_is_corrected_after_three_misses(tmp_path):
     scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a")), method=Resting())
     assert scores["corrections"] == pytest.approx(0.2)  # it misses frames 2 to 4, and 7 to 9

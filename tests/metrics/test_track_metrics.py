@@ -74,6 +74,32 @@ def test_redetection_is_scored_by_hand(visible, said, distance, expected):
     assert {n: scores[f"redetection_{n}"] for n in expected} == pytest.approx(expected, nan_ok=True)
 
 
+@pytest.mark.parametrize(
+    ("labels", "query", "expected"),
+    [
+        ("x.xx", 0, 1 / 2),  # frame 2 is right, frame 3 is missed
+        ("x??x", 0, math.nan),  # a point without labels is not known to have been away
+        ("x.x?", 0, 1.0),  # an answer without a label is not scored
+        ("x.xx", 2, math.nan),  # it returned before it was asked for
+        ("..xx", 2, 1 / 2),  # first seen at its query
+        ("..xx", 0, math.nan),  # the query does not show it
+    ],
+)
+def test_only_returns_that_labels_and_query_show_are_scored(labels, query, expected):
+    visible = torch.from_numpy(mask(labels))
+    truth = VideoSample(
+        video=torch.zeros(4, 3, 8, 8, dtype=torch.uint8),
+        queries=Queries(xy=torch.ones(1, 2), frame=torch.tensor([query])),
+        tracks=torch.ones(4, 1, 2),
+        visible=visible,
+        labelled=torch.tensor([[letter != "?"] for letter in labels]),
+        located=visible,
+        name="toy",
+    )
+    answer = Tracks(tracks=truth.tracks, visible=torch.from_numpy(mask("xxx.")))
+    assert metrics.redetection_scores(answer, truth)["redetection_1"] == pytest.approx(expected, nan_ok=True)
+
+
 def test_calibration_by_hand():
     confidence, truth = torch.tensor([0.1, 0.1, 0.9, 0.9, 1.0]), torch.tensor([0, 1, 1, 1, 0]).bool()
     bins = reliability(confidence, truth, 2)
