@@ -27,8 +27,8 @@ from retracker.progress import progress_bar as progress_bar
 from retracker.progress import share_bar as share_bar
 from retracker.progress import with_progress as with_progress
 from retracker.progress import write_line
-from retracker.tracking.carrying import can_carry
 from retracker.tracking.checks import check_tracker
+from retracker.tracking.encoding import can_carry
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
 FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost other work

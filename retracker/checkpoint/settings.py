@@ -63,7 +63,7 @@ def with_preset_settings(config: Mapping, preset: Mapping, model: Mapping) -> di
 
 def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
     """A configuration without the fitted parts or cues that the weights lack: training makes none."""
-    parts = ("steerer", "spotter", "lookout")
+    parts = ("steerer", "spotter", "lookout", "gate")
     lacking = [part for part in parts if model.get(part) and not stored.get(part)]
     model = dict(model) | dict.fromkeys(lacking)
     if model.get("verifier") and stored.get("verifier") and "cues" not in stored["verifier"]:

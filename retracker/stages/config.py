@@ -20,16 +20,19 @@ from retracker.models.settings import RedetectionConfig
 from retracker.stages.dino.settings import DinoConfig
 from retracker.stages.motion.settings import FlowConfig, MotionConfig
 from retracker.stages.patches.settings import AlignmentConfig, PatchConfig
+from retracker.stages.redetection.settings import ReturnConfig
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.turning.settings import TurningConfig
 from retracker.stages.verifier.settings import VerifierConfig
 from retracker.stages.visibility.settings import CutConfig, VisibilityConfig
 
+LATER_SECTIONS = ("dino", "returns")  # than release 0.7.0
 # A stage does nothing without these.
 NEEDS = {
     "motion": ("patches",),  # their grey values, for its optical flow
     "spots": ("patches", "motion"),  # the frame at their finest size; the camera's motion
     "dots": ("patches",),
+    "returns": ("patches",),  # their fit, by which the gate judges
     "verifier": ("patches", "motion"),  # their estimates, to compare with the network's
 }
 
@@ -41,6 +44,7 @@ class TrackingConfig:
     flow: FlowConfig = FlowConfig()
     motion: MotionConfig = MotionConfig()
     redetection: RedetectionConfig = RedetectionConfig()
+    returns: ReturnConfig = ReturnConfig()
     patches: PatchConfig = PatchConfig()
     alignment: AlignmentConfig = AlignmentConfig()
     turning: TurningConfig = TurningConfig()
@@ -78,14 +82,14 @@ class TrackingConfig:
         return asdict(self)
 
     def to_stored(self) -> dict[str, dict[str, Any]]:
-        """Return the values as weights store them, with the section ``dino`` only if it has been changed.
+        """Return the values as weights store them, with the later sections only if they have been changed.
 
         Results and trainings are known by a hash of these values, which must stay that of release 0.7.0.
         """
         return {
             name: values
             for name, values in self.to_dict().items()
-            if name != "dino" or self.dino != DinoConfig()
+            if name not in LATER_SECTIONS or getattr(self, name) != getattr(TrackingConfig, name)
         }
 
 

@@ -5,11 +5,14 @@ switched off hands on what it is given. Positions are pixels of the working size
 All stages run on the network's device; ``selection.py`` is how they avoid waiting for a GPU.
 """
 
+from functools import partial
+
 from retracker.legacy import dots
 from retracker.stages.config import TrackingConfig
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion import step as motion
 from retracker.stages.patches import step as patches
+from retracker.stages.redetection import step as redetection
 from retracker.stages.small_objects import step as small_objects
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
@@ -28,7 +31,7 @@ def step(
     prior = motion.predict(state.layers, frame.flow, config.motion)
     search = motion.move_lost_points(state.network, prior, config.motion)
 
-    # 2. Network: match in the whole frame, re-detect lost points, refine (``Network.follow``).
+    # 2. Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
     any_born = len(births.slots) > 0
     prediction, network = net.step(
         frame.features, search, births.xy[None], births.born[None], births=any_born
@@ -37,36 +40,48 @@ def step(
     # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
     templates = patches.admit(state.patches, frame.grey_levels, births, config.patches)
     aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
+
+    # 4. Re-detection: lost points start again from their best match anywhere, and a gate decides.
+    returns = redetection.admit(net, frame, state.returns, births, config)
+    first = redetection.Hypothesis(prediction, network, aligned, templates)
+    chosen, outcome = redetection.search_lost(net, frame, state, returns, first, config)
+    prediction, network, aligned, templates = chosen
+    is_new = births.born if outcome is None else births.born | outcome.is_back  # its past says nothing
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
     confidence = visibility.confidence_before_verifier(prediction, aligned, config)
 
-    # 4. Small objects: follow those that have left network and patch behind, and take both along.
+    # 5. Small objects: follow those that have left network and patch behind, and take both along.
     sighting, small = small_objects.follow(net, frame, state.spots, aligned, confidence, births, config.spots)
     if sighting is not None:
         aligned, templates = patches.release(templates, aligned, sighting.xy, sighting.is_elsewhere)
         confidence = visibility.confidence_before_verifier(prediction, aligned, config)
     network = patches.correct(network, prediction, aligned)
 
-    # 5. Motion layers: learn what each point moves with, and keep occluders out of the network's memory.
-    observed = motion.observe(state.network, aligned.xy, confidence, births.born)
+    # 6. Motion layers: learn what each point moves with, and keep occluders out of the network's memory.
+    observed = motion.observe(state.network, aligned.xy, confidence, is_new)
     layers = motion.update(prior, observed, config)
     network = motion.forget_occluders(network, state.network, prior, observed, config.motion)
 
-    # 6. Turning: turn the network's templates as far as their points have turned, for the next frame.
+    # 7. Turning: turn the network's templates as far as their points have turned, for the next frame.
     turns, turned = turning.turn(net.steerer, frame.features, state.turns, network, births, config.turning)
     layers = motion.move_layers(layers, network, turned)
 
-    # 7. Verifier: judge each track by how well the stages have agreed. Nothing is fed back.
+    # 8. Verifier: judge each track by how well the stages have agreed. Nothing is fed back.
     evidence = verifier.gather_evidence(state.network, prediction, aligned, prior, layers)
     if evidence is not None and net.verifier is not None and net.verifier.cues is not None:
         evidence = with_cues(evidence, frame.features, network, prediction, sighting, turns)
-    verdict, history = verifier.verify(net.verifier, evidence, state.verifier, births.born, config.verifier)
+    verdict, history = verifier.verify(net.verifier, evidence, state.verifier, is_new, config.verifier)
 
-    # 8. Visibility: what is reported, and why a point is hidden.
-    tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
+    # 9. Visibility: what is reported, and why a point is hidden.
+    decide = partial(visibility.decide, prediction, aligned, verdict, births.born, frame.net_size)
+    tracks = decide(config, sighting)
+    # A caller's own threshold changes what is called visible, but not which points are looked for.
+    own = visibility.without_report_threshold(config)
+    is_seen = tracks.visible if own is config else decide(own, sighting).visible
 
-    # 9. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
+    # 10. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
     tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)
+    tracks, returns = redetection.report(tracks, is_seen, returns, outcome)
     return tracks, GroupState(
         network=turned,
         patches=templates,
@@ -75,4 +90,5 @@ def step(
         turns=turns,
         spots=small,
         dots=markers,
+        returns=returns,
     )

@@ -10,6 +10,8 @@ import torch
 from jaxtyping import Bool, Int
 from torch import Tensor
 
+SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fills torch's vectors alike
+
 
 @dataclass(frozen=True)
 class Selection:

@@ -9,6 +9,7 @@ from torch import Tensor
 from retracker.legacy.state import Dots
 from retracker.stages.motion.state import MotionLayers
 from retracker.stages.patches.state import PatchState
+from retracker.stages.redetection.state import Returns
 from retracker.stages.small_objects.state import Spots
 from retracker.stages.turning.state import Turns
 from retracker.types import TensorStruct, TrackState
@@ -25,6 +26,7 @@ class GroupState(TensorStruct):
     turns: Turns | None = None
     spots: Spots | None = None
     dots: Dots | None = None
+    returns: Returns | None = None
 
     def resized(self, num_slots: int) -> GroupState:
         """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""
@@ -36,4 +38,7 @@ class GroupState(TensorStruct):
         others = replace(self, network=None).map(lambda x: x[slots])
         if others.spots is not None:  # else the spotter would look for each copy of a spot
             others = replace(others, spots=others.spots.only(slots == numbers))
+        if others.returns is not None:  # likewise
+            has_query = others.returns.has_query & (slots == numbers)
+            others = replace(others, returns=replace(others.returns, has_query=has_query))
         return replace(others, network=self.network.map(lambda x: x[:, slots]))

@@ -16,17 +16,19 @@ from retracker.models.network import Choice, Network
 from retracker.models.refiner import Refiner
 from retracker.models.settings import RedetectionConfig
 from retracker.stages.config import NEEDS, TrackingConfig
+from retracker.stages.redetection.gate import Gate
 from retracker.stages.small_objects.spotter import Spotter
 from retracker.stages.turning.steerer import Steerer
 from retracker.stages.verifier.net import Verifier
 
-FITTED_PARTS = ("verifier", "steerer", "spotter", "lookout")  # optional; they are fitted after the network
+FITTED_PARTS = ("verifier", "steerer", "spotter", "lookout", "gate")  # optional; fitted after the network
 
 
 class ReTracker(Network):
     """What ``retracker.load`` returns and ``pipeline.py`` runs. Its ``forward`` is the network's alone."""
 
     config: dict[str, Any]  # what rebuilds a net that was loaded from a file
+    rows_are_independent = False  # whether the CPU backend computes each point by itself
     _tracking = TrackingConfig()
 
     def __init__(  # noqa: PLR0913 -- its parts and their numbers
@@ -54,14 +56,16 @@ class ReTracker(Network):
         spotter: Spotter | None = None,
         lookout: Lookout | None = None,
         match_confidence: float = 0.0,
+        gate: Gate | None = None,
     ) -> None:
         layers = backbone, descriptor, coarse, memory, refiner, choice
         super().__init__(*layers, visible_threshold, detach_after, confidence_scale, confidence_shift)
-        # The pipeline calls these four, and the network's training leaves them as they are.
+        # The pipeline calls these five, and the network's training leaves them as they are.
         self.verifier = verifier
         self.steerer = steerer
         self.spotter = spotter
         self.lookout = lookout
+        self.gate = gate
         self.image_size = image_size
         self.most_enlarged = most_enlarged
         self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``

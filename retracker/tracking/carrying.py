@@ -8,7 +8,6 @@ from retracker.cpu.accelerate import inference, threads_to_encode, tracking_kern
 from retracker.media.resizing import Size, resize_bytes
 from retracker.media.sources import Frame
 from retracker.models import ops
-from retracker.models.network import takes_tokens
 from retracker.stages.config import TrackingConfig
 from retracker.stages.dino import step as dino
 from retracker.stages.dino.state import LastLook
@@ -47,8 +46,3 @@ class TokenCarrier:
                 self._tokens = net.backbone.frozen_tokens(ops.to_unit_range(image[None]))
             assert self._tokens is not None
             return dino.carry(look, self._tokens, stride)
-
-
-def can_carry(net: ReTracker) -> bool:
-    """Whether the network has a frozen transformer, and takes its tokens from elsewhere."""
-    return net.backbone.token_stride is not None and takes_tokens(net)

@@ -9,6 +9,7 @@ from math import log2
 
 import numpy as np
 import torch
+import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
@@ -17,12 +18,15 @@ from retracker.cpu.threads import divided_threads, meanwhile
 from retracker.geometry.coords import scale_factors
 from retracker.media.resizing import Size, resize, resize_bytes, working_size
 from retracker.media.sources import Frame
+from retracker.models import ops
+from retracker.models.network import takes_tokens
 from retracker.stages.config import TrackingConfig
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.motion.flow import GridFlow, grid_flow
 from retracker.stages.motion.settings import FlowConfig
 from retracker.stages.patches.alignment import grey
 from retracker.stages.tracker import ReTracker
+from retracker.types import FeatureLevel
 
 SMALLEST = 200  # pixels: the square root of the area to which even the smallest videos are enlarged
 AHEAD = 2  # frames that are encoded before they are tracked, at most
@@ -61,9 +65,12 @@ def encode_frame(
             return greys, flow_image, flow_between(previous, flow_image, config.flow)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
-    encode = net.encode if tokens is None else partial(net.encode, tokens=tokens)
+    searches_tokens = net.gate is not None and config.is_on("returns") and can_carry(net)
     with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
         with threads_to_encode(net):
+            if tokens is None and searches_tokens:
+                tokens = net.backbone.frozen_tokens(ops.to_unit_range(images[net_size][None]))
+            encode = net.encode if tokens is None else partial(net.encode, tokens=tokens)
             features = encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
     follows_spots = net.spotter is not None and config.is_on("spots")
@@ -75,9 +82,23 @@ def encode_frame(
         features=features,
         grey_levels=tuple(zip(greys, scales, strict=True)),
         flow_image=flow_image,
+        tokens=token_level(net, tokens) if searches_tokens else None,
         flow=flow,
         colours=colours,
     )
+
+
+def can_carry(net: ReTracker) -> bool:
+    """Whether the network has a frozen transformer, and takes its tokens from elsewhere."""
+    return net.backbone.token_stride is not None and takes_tokens(net)
+
+
+def token_level(net: ReTracker, tokens: Tensor | None) -> FeatureLevel:
+    """The frozen transformer's tokens as a map of directions."""
+    stride = net.backbone.token_stride
+    assert tokens is not None and stride is not None
+    directions = F.normalize(tokens.float(), dim=1).contiguous(memory_format=torch.channels_last)
+    return FeatureLevel(map=directions, stride=stride, offset=stride / 2)
 
 
 def with_flow(frame: EncodedFrame, previous: UInt8[Tensor, "h w"] | None, config: FlowConfig) -> EncodedFrame:

@@ -13,6 +13,7 @@ from retracker.cpu.threads import spare_threads
 from retracker.stages import pipeline
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion.flow import GridFlow
+from retracker.stages.selection import SLOT_STEP
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.memory import free_memory
@@ -20,7 +21,6 @@ from retracker.types import FeaturePyramid, FrameTracks, Tracks
 
 GROUP_SIZE = 104  # points that go through the pipeline at once: a grid of 10 x 10 fits
 LARGEST_GROUP = 256  # with the CPU backend, where each group costs as much again as some 40 points
-SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fills torch's vectors alike
 GROWTH = 1.25  # of a GPU's group, at least: a compiled network is compiled anew for each size
 MEMORY_SHARE = 0.4  # of a GPU's free memory that a group may take; ``passes.py`` fills half with states
 # What a point takes at the peak of a frame, rounded up: copies of its network's state and of its coarse

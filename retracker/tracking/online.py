@@ -21,9 +21,9 @@ from retracker.stages.frame import EncodedFrame
 from retracker.stages.motion.flow import GridFlow
 from retracker.stages.tracker import ReTracker, silenced_stages
 from retracker.stages.visibility.step import not_tracked
-from retracker.tracking.carrying import TokenCarrier, can_carry
+from retracker.tracking.carrying import TokenCarrier
 from retracker.tracking.checks import check_probability, check_tracker
-from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
+from retracker.tracking.encoding import can_carry, encode_frame, keep_freed_memory, tracking_size, with_flow
 from retracker.tracking.groups import GROUP_SIZE, GROWTH, PointGroup, balanced_group_size, gpu_group_size
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (

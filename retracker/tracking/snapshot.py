@@ -24,10 +24,11 @@ from retracker.stages.config import SETTINGS, TrackingConfig
 from retracker.stages.dino.state import LastLook
 from retracker.stages.dino.step import blank_look
 from retracker.stages.patches.state import PatchTracks
+from retracker.stages.selection import SLOT_STEP
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_size
-from retracker.tracking.groups import SLOT_STEP, PointGroup
+from retracker.tracking.groups import PointGroup
 from retracker.types import TensorStruct
 
 # 11 lacks look; 10 and 9 also some settings in config;

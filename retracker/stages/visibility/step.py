@@ -79,6 +79,12 @@ def decide(
     return Tracks(tracks=xy, visible=visible, confidence=confidence, reason=reason)
 
 
+def without_report_threshold(config: TrackingConfig) -> TrackingConfig:
+    if config.visibility.report_threshold is None:
+        return config
+    return replace(config, visibility=replace(config.visibility, report_threshold=None))
+
+
 def confidence_before_verifier(
     prediction: FramePrediction, aligned: PatchAlignment, config: TrackingConfig
 ) -> Float[Tensor, " N"]:

@@ -1,0 +1,223 @@
+"""One frame of the stage: give lost points a second start, and go on from it if the gate agrees."""
+
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import NamedTuple
+
+import torch
+from jaxtyping import Bool, Float, Int
+from torch import Tensor
+
+from retracker.models.network import QUERY_LOGIT
+from retracker.models.ops import probability
+from retracker.stages.config import TrackingConfig
+from retracker.stages.frame import Births, EncodedFrame
+from retracker.stages.patches import step as patches
+from retracker.stages.patches.alignment import PatchAlignment
+from retracker.stages.patches.state import PatchState, PatchTracks
+from retracker.stages.redetection import gate, search
+from retracker.stages.redetection.settings import ReturnConfig
+from retracker.stages.redetection.state import Returns
+from retracker.stages.selection import SLOT_STEP, select
+from retracker.stages.state import GroupState
+from retracker.stages.tracker import ReTracker
+from retracker.stages.visibility.step import confidence_before_verifier
+from retracker.types import FramePrediction, TensorStruct, Tracks, TrackState
+
+
+class Hypothesis(NamedTuple):
+    """Where network and patches have found the points from one start, and their states after it."""
+
+    prediction: FramePrediction
+    network: TrackState
+    aligned: PatchAlignment
+    templates: PatchState | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome(TensorStruct):
+    """What has come of the search for each point."""
+
+    is_back: Bool[Tensor, " N"]  # it goes on from its second start
+    probability: Float[Tensor, " N"]  # the gate's, of those
+    match_xy: Float[Tensor, "N 2"]
+    is_matched: Bool[Tensor, " N"]  # while it is hidden, it is reported at ``match_xy``
+
+
+def admit(
+    net: ReTracker, frame: EncodedFrame, state: Returns | None, births: Births, config: TrackingConfig
+) -> Returns | None:
+    """Describe the new points, and their look-alikes in this frame."""
+    if net.gate is None or not config.is_on("returns") or not len(births.slots):
+        return state
+    slots = rows_for(births.born, net)
+    with torch.autocast(slots.device.type, enabled=False):
+        descriptors, likeness = search.with_look_alikes(frame, births.xy[slots])
+    born = births.born[slots]
+    new = Returns(
+        descriptors=descriptors, likeness=likeness, lost_frames=torch.zeros_like(slots), has_query=born
+    )
+    state = state or new.map(lambda x: x.new_zeros(len(births.born), *x.shape[1:]))
+    return state.map(partial(put, slots, born, 0), new)
+
+
+def search_lost(
+    net: ReTracker,
+    frame: EncodedFrame,
+    before: GroupState,
+    state: Returns | None,
+    first: Hypothesis,
+    config: TrackingConfig,
+) -> tuple[Hypothesis, Outcome | None]:
+    """The ``first`` hypothesis, with the second for the points that are back. None: no point is lost."""
+    if net.gate is None or state is None or before.network is None or first.templates is None:
+        return first, None
+    rules = config.returns
+    is_lost = state.has_query & (state.lost_frames > 0)
+    is_lost &= confidence_before_verifier(first.prediction, first.aligned, config) < rules.found_confidence
+    if before.spots is not None:
+        is_lost &= ~before.spots.leads  # the spotter has a search of its own
+    if not is_lost.any():  # the stage's only wait for a GPU
+        return first, None
+
+    lost = rows_for(is_lost, net)
+    known = state.map(lambda x: x[lost])
+    expected = first.aligned.xy[lost]
+    with torch.autocast(lost.device.type, enabled=False):
+        proposal = search.propose(frame, known.descriptors, expected, rules.distance_cost)
+        of_first = gate.fit(first.prediction, first.aligned)[lost]
+        cues = gate.proposal_cues(frame, known, proposal, expected, of_first)
+        is_promising = is_lost[lost] & (probability(net.gate.screen(cues)) >= rules.try_probability)
+        is_matched = is_lost[lost] & beats_expected(frame, known, proposal, expected, rules)
+    never = torch.zeros_like(is_lost)
+    outcome = Outcome(
+        is_back=never,
+        probability=never.float(),
+        match_xy=first.aligned.xy.index_copy(0, lost, proposal.xy),
+        is_matched=never.index_copy(0, lost, is_matched),
+    )
+    if select(is_promising).is_empty:
+        return first, outcome
+
+    tried = rows_for(is_promising, net)
+    slots, proposed = lost[tried], proposal.xy[tried]
+    second = start_again(net, frame, before.network, first.templates, slots, proposed, config)
+    with torch.autocast(lost.device.type, enabled=False):
+        known = known.map(lambda x: x[tried])
+        more = gate.start_cues(frame, known, second.prediction, second.aligned, proposed, expected[tried])
+        attempt = gate.Attempt(
+            slots=slots,
+            is_tried=is_promising[tried],
+            xy=second.aligned.xy,
+            proposal_cues=cues[tried],
+            start_cues=more,
+        )
+        logit = net.gate(attempt)
+    is_back = attempt.is_tried & (probability(logit) > rules.accept_probability)
+    if select(is_back).is_empty:
+        return first, outcome
+    outcome = replace(
+        outcome,
+        is_back=never.index_copy(0, slots, is_back),
+        probability=outcome.probability.index_copy(0, slots, probability(logit)),
+    )
+    return merged(first, as_found(second, logit), slots, is_back), outcome
+
+
+def report(
+    tracks: Tracks, is_seen: Bool[Tensor, " N"], state: Returns | None, outcome: Outcome | None
+) -> tuple[Tracks, Returns | None]:
+    """Put hidden points at their best match, and count for how long each point has been lost."""
+    if state is None:
+        return tracks, None
+    is_lost = ~is_seen
+    if outcome is not None:
+        xy = torch.where((outcome.is_matched & is_lost)[:, None], outcome.match_xy, tracks.tracks)
+        confidence = torch.where(outcome.is_back, outcome.probability, tracks.confidence)
+        tracks = replace(tracks, tracks=xy, confidence=confidence)
+        is_lost = is_lost | outcome.is_back  # the network may need the gate in the next frame, too
+    return tracks, replace(state, lost_frames=(state.lost_frames + 1) * is_lost)
+
+
+def start_again(
+    net: ReTracker,
+    frame: EncodedFrame,
+    before: TrackState,
+    templates: PatchState,
+    slots: Int[Tensor, " n"],
+    xy: Float[Tensor, "n 2"],
+    config: TrackingConfig,
+) -> Hypothesis:
+    """Track some points through this frame as if they had rested at ``xy`` in the last one."""
+    network = before.map(lambda x: x[:, slots])
+    network = replace(network, last=replace(network.last, xy=xy[None]), velocity=0 * network.velocity)
+    everyone = torch.ones_like(network.alive)
+    # Their memory is written in any case: it is kept only if the gate agrees.
+    prediction, network = net.step(frame.features, network, xy[None], ~everyone, None, everyone, births=False)
+    prediction = replace(prediction, visible=everyone)
+
+    templates = templates.map(lambda x: x[slots])
+    templates = replace(templates, tracks=replace(PatchTracks.resting(xy), affine=templates.tracks.affine))
+    aligned, aligned_templates = patches.align(templates, frame.grey_levels, prediction, ~everyone[0], config)
+    return Hypothesis(prediction=prediction, network=network, aligned=aligned, templates=aligned_templates)
+
+
+def as_found(second: Hypothesis, logit: Float[Tensor, " n"]) -> Hypothesis:
+    """The hypothesis with the gate's certainty in place of the network's, and without the jump's velocity."""
+    certainty = logit[None].clamp(max=QUERY_LOGIT)
+    found = replace(second.network.last, certainty=certainty, occlusion=0 * certainty - QUERY_LOGIT)
+    prediction = second.prediction
+    return second._replace(
+        prediction=replace(
+            prediction, confidence=probability(certainty), refined=(*prediction.refined[:-1], found)
+        ),
+        network=replace(second.network, last=found, velocity=0 * second.network.velocity),
+    )
+
+
+def merged(
+    first: Hypothesis, second: Hypothesis, slots: Int[Tensor, " n"], is_back: Bool[Tensor, " n"]
+) -> Hypothesis:
+    """The hypothesis of all points, with the ``second`` for those of its ``slots`` that are back."""
+    assert first.templates is not None and second.templates is not None
+    in_rows, in_batch = (partial(put, slots, is_back, dim) for dim in (0, 1))
+    predictions = (replace(x.prediction, dense=None, dense_offsets=None) for x in (first, second))
+    return Hypothesis(
+        prediction=next(predictions).map(in_batch, next(predictions)),
+        network=first.network.map(in_batch, second.network),
+        aligned=first.aligned.map(in_rows, second.aligned),
+        templates=replace(
+            first.templates, tracks=first.templates.tracks.map(in_rows, second.templates.tracks)
+        ),
+    )
+
+
+def beats_expected(
+    frame: EncodedFrame,
+    known: Returns,
+    proposal: search.Proposal,
+    expected: Float[Tensor, "n 2"],
+    config: ReturnConfig,
+) -> Bool[Tensor, " n"]:
+    """Which points have long been lost, and look far more like their proposal than like their expected place."""
+    if config.report_gain is None:
+        return torch.zeros_like(known.has_query)
+    there = search.cosines(known.descriptors, search.describe(frame, expected[:, None]))[:, 0, 1:].mean(1)
+    return (known.lost_frames >= config.report_after) & (proposal.score - there > config.report_gain)
+
+
+def rows_for(mask: Bool[Tensor, " N"], net: ReTracker) -> Int[Tensor, " n"]:
+    """The slots to compute for the points of a mask, which has at least one. Some may come twice.
+
+    Only the CPU backend's results do not depend on the number of rows; elsewhere all slots are computed.
+    """
+    if not net.rows_are_independent:
+        return torch.arange(len(mask), device=mask.device)
+    slots = mask.nonzero()[:, 0]
+    return torch.cat([slots, slots[-1:].expand(-len(slots) % SLOT_STEP)])
+
+
+def put(slots: Int[Tensor, " n"], chosen: Bool[Tensor, " n"], dim: int, old: Tensor, new: Tensor) -> Tensor:
+    """``old`` with the ``new`` values of the chosen ones among ``slots``; ``dim`` is the axis of points."""
+    is_new = chosen.view(-1, *[1] * (old.ndim - dim - 1))
+    return old.index_copy(dim, slots, torch.where(is_new, new.to(old.dtype), old.index_select(dim, slots)))
