@@ -18,6 +18,7 @@ video_frames: 16
 gaps:
   _target_: retracker.training.parts.gaps.Gaps
   scenes: 5 # that follow a clip's beginning, each of two of its later frames
+  twin_share: 0.2 # of the clips: all their frames lie beside a turned copy
   absent_share: 0.25 # of the scenes: they show another video
   in_place_share: 0.35 # of the others: they are not moved
   covered_share: 0.4 # of those, too: a part of them is covered

@@ -35,7 +35,7 @@ from retracker.defaults import usual_defaults
 from retracker.media.files import exists
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 15  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 16  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

@@ -7,7 +7,7 @@ from retracker.ranges import Amount, Probability, Scale
 
 @dataclass(frozen=True, kw_only=True)
 class RedetectionConfig:
-    """Where the network starts its search for a lost point (``Choice`` in ``models/network.py``)."""
+    """The network's search near a lost point's last place (``Choice``). ``returns`` searches everywhere."""
 
     enabled: bool = True  # only networks with ``choice.redetect`` have this stage
     # Probability of being visible below which a point is lost, and its previous position is a poor start.

@@ -5,8 +5,6 @@ switched off hands on what it is given. Positions are pixels of the working size
 All stages run on the network's device; ``selection.py`` is how they avoid waiting for a GPU.
 """
 
-from functools import partial
-
 from retracker.legacy import dots
 from retracker.stages.config import TrackingConfig
 from retracker.stages.frame import Births, EncodedFrame
@@ -32,9 +30,8 @@ def step(
     search = motion.move_lost_points(state.network, prior, config.motion)
 
     # 2. Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
-    any_born = len(births.slots) > 0
     prediction, network = net.step(
-        frame.features, search, births.xy[None], births.born[None], births=any_born
+        frame.features, search, births.xy[None], births.born[None], births=len(births.slots) > 0
     )
 
     # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
@@ -44,8 +41,9 @@ def step(
     # 4. Re-detection: lost points start again from their best match anywhere, and a gate decides.
     returns = redetection.admit(net, frame, state.returns, births, config)
     first = redetection.Hypothesis(prediction, network, aligned, templates)
-    chosen, outcome = redetection.search_lost(net, frame, state, returns, first, config)
-    prediction, network, aligned, templates = chosen
+    (prediction, network, aligned, templates), outcome = redetection.search_lost(
+        net, frame, state, returns, first, config
+    )
     is_new = births.born if outcome is None else births.born | outcome.is_back  # its past says nothing
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
     confidence = visibility.confidence_before_verifier(prediction, aligned, config)
@@ -73,15 +71,12 @@ def step(
     verdict, history = verifier.verify(net.verifier, evidence, state.verifier, is_new, config.verifier)
 
     # 9. Visibility: what is reported, and why a point is hidden.
-    decide = partial(visibility.decide, prediction, aligned, verdict, births.born, frame.net_size)
-    tracks = decide(config, sighting)
-    # A caller's own threshold changes what is called visible, but not which points are looked for.
-    own = visibility.without_report_threshold(config)
-    is_seen = tracks.visible if own is config else decide(own, sighting).visible
+    tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
+    is_seen = visibility.is_seen(tracks, prediction, aligned, verdict, births.born, config, sighting)
+    tracks, returns = redetection.report(tracks, is_seen, returns, outcome)
 
     # 10. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
     tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)
-    tracks, returns = redetection.report(tracks, is_seen, returns, outcome)
     return tracks, GroupState(
         network=turned,
         patches=templates,

@@ -29,10 +29,10 @@ from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
     ARGUMENTS,
     SNAPSHOT_VERSION,
-    digest,
     plain,
     read_look,
     read_snapshot,
+    snapshot_digest,
     store_group,
     with_checksum,
 )
@@ -255,7 +255,7 @@ class OnlineTracker:
         """Return the tracker's whole state as plain containers of tensors, for ``torch.save``."""
         snapshot = {
             "version": SNAPSHOT_VERSION,
-            "weights": digest(self.model),
+            "weights": snapshot_digest(self.model.state_dict()),
             "settings": {name: plain(getattr(self, name)) for name in ARGUMENTS},
             "chooses_group_size": self._chooses_group_size,
             "config": plain(self._config.to_dict()),

@@ -31,10 +31,10 @@ from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_si
 from retracker.tracking.groups import PointGroup
 from retracker.types import TensorStruct
 
-# 11 lacks look; 10 and 9 also some settings in config;
+# 12 lacks returns; 11 also look; 10 and 9 also some settings in config;
 # 8 also the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
 # 4 also lacks layers, verifier_state and previous; 3 also patch_tracks.
-SNAPSHOT_VERSION = 12
+SNAPSHOT_VERSION = 13
 OLDEST_VERSION = 3
 FIRST_WITH_CHECKSUM = 7
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
@@ -113,7 +113,7 @@ def check_snapshot(snapshot: object, net: nn.Module) -> None:
         raise ValueError(f"expected a snapshot of version {known}, got {describe(snapshot['version'])}")
     if not isinstance(snapshot["weights"], str):
         raise damaged("weights", "a hash", snapshot["weights"])
-    if snapshot["weights"] != digest(net):
+    if snapshot["weights"] != snapshot_digest(net.state_dict()):
         name = next((name for name in packaged() if digest_of_file(name) == snapshot["weights"]), None)
         advice = f": retracker.load({name!r}) has them" if name else ", which do not come with this version"
         raise ValueError(f"this snapshot was taken with other weights{advice}")
@@ -330,10 +330,15 @@ def digest(net: nn.Module) -> str:
     return digest_of_tensors(net.state_dict())
 
 
+def snapshot_digest(tensors: Mapping[str, Tensor]) -> str:
+    """That by which a snapshot knows its weights. No state depends on the gate, so they may gain one."""
+    return digest_of_tensors({name: x for name, x in tensors.items() if not name.startswith("gate.")})
+
+
 def digest_of_file(source: str) -> str:
-    """That of the network in a file. It is not built, for which DINOv2 might have to be downloaded."""
+    """The same of the network in a file. It is not built, for which DINOv2 might have to be downloaded."""
     _, tensors = read_weights(source)
-    return digest_of_tensors({name: x.float() if x.is_floating_point() else x for name, x in tensors.items()})
+    return snapshot_digest({name: x.float() if x.is_floating_point() else x for name, x in tensors.items()})
 
 
 def digest_of_tensors(tensors: Mapping[str, Tensor]) -> str:

@@ -17,7 +17,7 @@ from retracker.stages.redetection.search import Proposal, cosines, describe
 from retracker.stages.redetection.state import Returns
 from retracker.types import FramePrediction, TensorStruct
 
-NUM_PROPOSAL_CUES = 27
+NUM_PROPOSAL_CUES = 29
 NUM_START_CUES = 16
 LONG_GONE = 8  # frames; longer absences look alike, so that short clips can teach all of them
 MARGIN = 0.05  # of cosines: a difference that matters
@@ -63,7 +63,7 @@ def proposal_cues(
 ) -> Float[Tensor, "n cues"]:
     """Numbers of about unit size. ``first`` is where the first start has ended, ``of_first`` its ``fit``."""
     scores = torch.stack([proposal.score, proposal.rival_score, proposal.mean_score], dim=1)
-    others = torch.cat([scores[:, 1:2], known.likeness[:, :1]], dim=1)
+    others = torch.stack([proposal.rival_score, known.likeness[:, 0], known.likeness[:, -1]], dim=1)
     cues = (
         nearness(torch.cat([scores, known.likeness], dim=1)),
         margin(proposal.score[:, None] - others),

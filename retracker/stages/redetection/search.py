@@ -4,7 +4,9 @@ A place's score is the mean cosine of five cells of the backbone, which tell a t
 does. With DINOv2, it is averaged with the cosine of its token, which survives a change of pose.
 """
 
-from dataclasses import dataclass
+from cmath import rect
+from dataclasses import dataclass, replace
+from math import tau
 
 import torch
 import torch.nn.functional as F
@@ -16,12 +18,14 @@ from retracker.geometry.coords import cell_centres, grid_of, sample, vector
 from retracker.models import ops
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.redetection.state import Descriptors
+from retracker.stages.turning.steerer import Steerer
 from retracker.types import CellGrid, FeatureLevel, TensorStruct
 
 REACH = 2  # cells from a place to the four around it
 CROSS = ((0, 0), (REACH, 0), (-REACH, 0), (0, REACH), (0, -REACH))  # (x, y)
 SAME_PLACE = 24.0  # pixels within which high scores belong to one peak
 NUM_LOOK_ALIKES = 2
+NUM_ANGLES = 8  # at which a query is compared with its own frame
 PEAK_WINDOW = 1  # cells around the best one, over which the position is averaged
 PEAK_SHARPNESS = 30.0  # from scores to the logits of that average
 
@@ -54,9 +58,12 @@ def propose(
 
 
 def with_look_alikes(
-    frame: EncodedFrame, xy: Float[Tensor, "n 2"]
+    frame: EncodedFrame, xy: Float[Tensor, "n 2"], steerer: Steerer | None
 ) -> tuple[Descriptors, Float[Tensor, "n R"]]:
-    """The descriptors of queries and of the other places that are most like them, and those places' scores."""
+    """The descriptors of queries and of the other places that are most like them.
+
+    Also returns the scores of those places, and last the ``turned_likeness``.
+    """
     scores, grid = score_cells(frame, describe(frame, xy[:, None]))
     places, likeness = [xy], []
     for _ in range(NUM_LOOK_ALIKES):
@@ -64,14 +71,33 @@ def with_look_alikes(
         best, cell = scores.max(1)
         places.append(cell_centres(grid, xy.device)[cell])
         likeness.append(best)
+    likeness.append(turned_likeness(frame, xy, steerer))
     return describe(frame, torch.stack(places, dim=1)), torch.stack(likeness, dim=1)
+
+
+def turned_likeness(
+    frame: EncodedFrame, xy: Float[Tensor, "n 2"], steerer: Steerer | None
+) -> Float[Tensor, " n"]:
+    """The best mean cosine of another place's cells with those of each query at any other angle.
+
+    A second animal that faces another way looks unlike the query now, but may look just like it later.
+    """
+    level = frame.features.levels[0]
+    crosses, grid = crosses_of(frame)
+    best = xy.new_full((len(xy), grid.rows * grid.columns), -1.0)
+    for turn in range(1, NUM_ANGLES):
+        cells = directions_at(level, xy[:, None] + level.stride * cross(xy.device, -tau * turn / NUM_ANGLES))
+        if steerer is not None:
+            steps = round(steerer.num_angles * turn / NUM_ANGLES) % steerer.num_angles
+            cells = steerer.steer(cells, 0, torch.full_like(xy[:, 0], steps, dtype=torch.long))
+        best = best.maximum(mean_cosines(cells, crosses))
+    return best.masked_fill(is_same_place(xy, grid), -1.0).amax(1)
 
 
 def describe(frame: EncodedFrame, xy: Float[Tensor, "n D 2"]) -> Descriptors:
     """How a frame looks at D places of each point."""
     level = frame.features.levels[0]
-    offsets = vector(xy.device, *(step for offset in CROSS for step in offset)).view(-1, 2)
-    cells = directions_at(level, xy[:, :, None] + level.stride * offsets)
+    cells = directions_at(level, xy[:, :, None] + level.stride * cross(xy.device, 0.0))
     return Descriptors(cells=cells, token=None if frame.tokens is None else directions_at(frame.tokens, xy))
 
 
@@ -86,28 +112,33 @@ def cosines(known: Descriptors, place: Descriptors) -> Float[Tensor, "n D 3"]:
 
 def score_cells(frame: EncodedFrame, queries: Descriptors) -> tuple[Float[Tensor, "n K"], CellGrid]:
     """The score of each cell of the backbone's coarsest level, for the first descriptor of each point."""
-    level = frame.features.levels[0]
-    grid = grid_of(level, *frame.net_size)
-    maps = cosine_maps(queries.cells[:, 0].flatten(0, 1), level).unflatten(0, (-1, len(CROSS)))
-    maps = F.pad(maps, (REACH,) * 4, mode="replicate")
-    first, *others = (
-        maps[:, index, REACH + y : REACH + y + grid.rows, REACH + x : REACH + x + grid.columns]
-        for index, (x, y) in enumerate(CROSS)
-    )
-    scores = sum(others, first).flatten(1) / len(CROSS)
+    crosses, grid = crosses_of(frame)
+    scores = mean_cosines(queries.cells[:, 0], crosses)
     if queries.token is None or frame.tokens is None:
         return scores, grid
-    tokens = frame.tokens
-    coarse = FeatureLevel(
-        map=cosine_maps(queries.token[:, 0], tokens)[None], stride=tokens.stride, offset=tokens.offset
-    )
-    of_tokens = sample(coarse, cell_centres(grid, scores.device)[None])[0].T
+    tokens = rearrange(frame.tokens.map, "b c h w -> b (h w) c")
+    maps = ops.dot_products(queries.token[None, :, 0], tokens).unflatten(-1, frame.tokens.map.shape[-2:])
+    of_tokens = sample(replace(frame.tokens, map=maps), cell_centres(grid, scores.device)[None])[0].T
     return (scores + of_tokens) / 2, grid
 
 
-def cosine_maps(directions: Float[Tensor, "n C"], level: FeatureLevel) -> Float[Tensor, "n h w"]:
-    cells = rearrange(level.map.float(), "b c h w -> b (h w) c")
-    return ops.dot_products(directions[None], cells)[0].unflatten(1, level.map.shape[-2:])
+def crosses_of(frame: EncodedFrame) -> tuple[Float[Tensor, "K P C"], CellGrid]:
+    """Each cell of the backbone's coarsest level with the four around it; the border is repeated."""
+    level = frame.features.levels[0]
+    grid = grid_of(level, *frame.net_size)
+    cells = F.pad(level.map.float(), (REACH,) * 4, mode="replicate")[0].permute(1, 2, 0)
+    shifted = [cells[REACH + y :, REACH + x :][: grid.rows, : grid.columns] for x, y in CROSS]
+    return torch.stack(shifted, dim=2).flatten(0, 1), grid
+
+
+def mean_cosines(cells: Float[Tensor, "n P C"], crosses: Float[Tensor, "K P C"]) -> Float[Tensor, "n K"]:
+    return ops.dot_products(cells.flatten(1)[None] / len(CROSS), crosses.flatten(1)[None])[0]
+
+
+def cross(device: torch.device, angle: float) -> Float[Tensor, "P 2"]:
+    """The offsets of ``CROSS``, turned clockwise in the image."""
+    turned = (complex(*offset) * rect(1, angle) for offset in CROSS)
+    return vector(device, *(part for offset in turned for part in (offset.real, offset.imag))).view(-1, 2)
 
 
 def directions_at(level: FeatureLevel, xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B C"]:

@@ -7,7 +7,7 @@ from retracker.ranges import Amount, Count, Probability
 
 @dataclass(frozen=True, kw_only=True)
 class ReturnConfig:
-    """Points that return far from where they were lost (``stages/redetection``). Needs ``patches.enabled``."""
+    """Re-detection of lost points anywhere in the frame. Needs ``patches.enabled``."""
 
     enabled: bool = True  # only weights with a gate have this stage
     # Confidence above which the first result stands, although its point was hidden in the last frame.
@@ -17,8 +17,9 @@ class ReturnConfig:
     distance_cost: Amount = 0.005
     # The gate's probability that a proposal is right, above which it gets a second start. It only saves time.
     try_probability: Probability = 0.2
-    # The gate's probability above which the point goes on from the second start.
-    accept_probability: Probability = 0.9
+    # The gate's probability above which the point goes on from the second start. At 0.75, a wrong position
+    # costs three times as much as a point that stays lost.
+    accept_probability: Probability = 0.75
     # Cosine by which its best match must beat the expected place for a hidden point to be reported there.
     # It is still looked for where it is expected. None: it is always reported where it is expected.
     report_gain: Amount | None = None

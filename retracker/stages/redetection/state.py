@@ -21,6 +21,6 @@ class Returns(TensorStruct):
     """Each point's query with its look-alikes, and how long the point has been lost."""
 
     descriptors: Descriptors  # first the query, then the other places of its frame that are most like it
-    likeness: Float[Tensor, "N R"]  # the scores of those look-alikes
+    likeness: Float[Tensor, "N R"]  # the scores of those look-alikes, and last the best of a turned one
     lost_frames: Int[Tensor, " N"]  # in a row in which it was hidden, or was visible only by the gate
     has_query: Bool[Tensor, " N"]  # False for a point whose query this stage has not seen

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 from functools import partial
+from operator import itemgetter
 from typing import NamedTuple
 
 import torch
@@ -35,6 +36,19 @@ class Hypothesis(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Candidates(TensorStruct):
+    """The best matches of lost points. Other slots may be computed with them, and have both flags off."""
+
+    slots: Int[Tensor, " n"]
+    known: Returns
+    expected: Float[Tensor, "n 2"]  # where the first start has ended
+    xy: Float[Tensor, "n 2"]
+    cues: Float[Tensor, "n cues"]
+    is_promising: Bool[Tensor, " n"]  # it gets a second start
+    is_matched: Bool[Tensor, " n"]  # it is reported at ``xy`` while it is hidden
+
+
+@dataclass(frozen=True, kw_only=True)
 class Outcome(TensorStruct):
     """What has come of the search for each point."""
 
@@ -52,7 +66,7 @@ def admit(
         return state
     slots = rows_for(births.born, net)
     with torch.autocast(slots.device.type, enabled=False):
-        descriptors, likeness = search.with_look_alikes(frame, births.xy[slots])
+        descriptors, likeness = search.with_look_alikes(frame, births.xy[slots], net.steerer)
     born = births.born[slots]
     new = Returns(
         descriptors=descriptors, likeness=likeness, lost_frames=torch.zeros_like(slots), has_query=born
@@ -73,55 +87,81 @@ def search_lost(
     if net.gate is None or state is None or before.network is None or first.templates is None:
         return first, None
     rules = config.returns
-    is_lost = state.has_query & (state.lost_frames > 0)
-    is_lost &= confidence_before_verifier(first.prediction, first.aligned, config) < rules.found_confidence
+    is_doubtful = confidence_before_verifier(first.prediction, first.aligned, config) < rules.found_confidence
+    is_lost = state.has_query & (state.lost_frames > 0) & is_doubtful
     if before.spots is not None:
-        is_lost &= ~before.spots.leads  # the spotter has a search of its own
+        is_lost = is_lost & ~before.spots.leads  # the spotter has a search of its own
     if not is_lost.any():  # the stage's only wait for a GPU
         return first, None
 
-    lost = rows_for(is_lost, net)
-    known = state.map(lambda x: x[lost])
-    expected = first.aligned.xy[lost]
-    with torch.autocast(lost.device.type, enabled=False):
-        proposal = search.propose(frame, known.descriptors, expected, rules.distance_cost)
-        of_first = gate.fit(first.prediction, first.aligned)[lost]
-        cues = gate.proposal_cues(frame, known, proposal, expected, of_first)
-        is_promising = is_lost[lost] & (probability(net.gate.screen(cues)) >= rules.try_probability)
-        is_matched = is_lost[lost] & beats_expected(frame, known, proposal, expected, rules)
+    lost = propose(net.gate, frame, state, first, rows_for(is_lost, net), is_lost, rules)
     never = torch.zeros_like(is_lost)
     outcome = Outcome(
         is_back=never,
         probability=never.float(),
-        match_xy=first.aligned.xy.index_copy(0, lost, proposal.xy),
-        is_matched=never.index_copy(0, lost, is_matched),
+        match_xy=first.aligned.xy.index_copy(0, lost.slots, lost.xy),
+        is_matched=never.index_copy(0, lost.slots, lost.is_matched),
     )
-    if select(is_promising).is_empty:
+    if select(lost.is_promising).is_empty:
         return first, outcome
 
-    tried = rows_for(is_promising, net)
-    slots, proposed = lost[tried], proposal.xy[tried]
-    second = start_again(net, frame, before.network, first.templates, slots, proposed, config)
-    with torch.autocast(lost.device.type, enabled=False):
-        known = known.map(lambda x: x[tried])
-        more = gate.start_cues(frame, known, second.prediction, second.aligned, proposed, expected[tried])
-        attempt = gate.Attempt(
-            slots=slots,
-            is_tried=is_promising[tried],
-            xy=second.aligned.xy,
-            proposal_cues=cues[tried],
-            start_cues=more,
-        )
-        logit = net.gate(attempt)
-    is_back = attempt.is_tried & (probability(logit) > rules.accept_probability)
+    tried = lost.map(itemgetter(rows_for(lost.is_promising, net)))
+    second = start_again(net, frame, before.network, first.templates, tried.slots, tried.xy, config)
+    logit = judge(net.gate, frame, tried, second)
+    is_back = tried.is_promising & (probability(logit) > rules.accept_probability)
     if select(is_back).is_empty:
         return first, outcome
     outcome = replace(
         outcome,
-        is_back=never.index_copy(0, slots, is_back),
-        probability=outcome.probability.index_copy(0, slots, probability(logit)),
+        is_back=never.index_copy(0, tried.slots, is_back),
+        probability=outcome.probability.index_copy(0, tried.slots, probability(logit)),
     )
-    return merged(first, as_found(second, logit), slots, is_back), outcome
+    return merged(first, as_found(second, logit), tried.slots, is_back), outcome
+
+
+def propose(
+    net: gate.Gate,
+    frame: EncodedFrame,
+    state: Returns,
+    first: Hypothesis,
+    slots: Int[Tensor, " n"],
+    is_lost: Bool[Tensor, " N"],
+    config: ReturnConfig,
+) -> Candidates:
+    """Search the frame for the points of some slots, and ask the gate which deserve a second start."""
+    known = state.map(itemgetter(slots))
+    expected = first.aligned.xy[slots]
+    with torch.autocast(slots.device.type, enabled=False):
+        proposal = search.propose(frame, known.descriptors, expected, config.distance_cost)
+        of_first = gate.fit(first.prediction, first.aligned)[slots]
+        cues = gate.proposal_cues(frame, known, proposal, expected, of_first)
+        is_promising = probability(net.screen(cues)) >= config.try_probability
+        is_matched = beats_expected(frame, known, proposal, expected, config)
+    return Candidates(
+        slots=slots,
+        known=known,
+        expected=expected,
+        xy=proposal.xy,
+        cues=cues,
+        is_promising=is_lost[slots] & is_promising,
+        is_matched=is_lost[slots] & is_matched,
+    )
+
+
+def judge(net: gate.Gate, frame: EncodedFrame, tried: Candidates, second: Hypothesis) -> Float[Tensor, " n"]:
+    """The gate's logit that each second start has found its point."""
+    with torch.autocast(tried.slots.device.type, enabled=False):
+        cues = gate.start_cues(
+            frame, tried.known, second.prediction, second.aligned, tried.xy, tried.expected
+        )
+        attempt = gate.Attempt(
+            slots=tried.slots,
+            is_tried=tried.is_promising,
+            xy=second.aligned.xy,
+            proposal_cues=tried.cues,
+            start_cues=cues,
+        )
+        return net(attempt)
 
 
 def report(
@@ -199,7 +239,7 @@ def beats_expected(
     expected: Float[Tensor, "n 2"],
     config: ReturnConfig,
 ) -> Bool[Tensor, " n"]:
-    """Which points have long been lost, and look far more like their proposal than like their expected place."""
+    """Which points have long been lost, and look more like their proposal than like their expected place."""
     if config.report_gain is None:
         return torch.zeros_like(known.has_query)
     there = search.cosines(known.descriptors, search.describe(frame, expected[:, None]))[:, 0, 1:].mean(1)

@@ -79,10 +79,21 @@ def decide(
     return Tracks(tracks=xy, visible=visible, confidence=confidence, reason=reason)
 
 
-def without_report_threshold(config: TrackingConfig) -> TrackingConfig:
+def is_seen(
+    reported: Tracks,
+    prediction: FramePrediction,
+    aligned: PatchAlignment,
+    verdict: Verdict | None,
+    born: Bool[Tensor, " N"],
+    config: TrackingConfig,
+    sighting: Sighting | None,
+) -> Bool[Tensor, " N"]:
+    """Which points are visible by the weights' own threshold. That of a caller must not move any point."""
     if config.visibility.report_threshold is None:
-        return config
-    return replace(config, visibility=replace(config.visibility, report_threshold=None))
+        return reported.visible
+    own = replace(config, visibility=replace(config.visibility, report_threshold=None))
+    any_size = (1, 1)  # it only names the reasons
+    return decide(prediction, aligned, verdict, born, any_size, own, sighting).visible
 
 
 def confidence_before_verifier(

@@ -34,6 +34,7 @@ class Gaps:
     """The section ``gaps`` of ``configs/part/gate.yaml``, which explains the fields."""
 
     scenes: int
+    twin_share: float
     absent_share: float
     in_place_share: float
     covered_share: float
@@ -52,6 +53,10 @@ class Gaps:
                 [resize(frame, clip.video.shape[-2:]) for frame in some_frames(other, rng).video]
             )
             parts.append(self.scene(later, ground, rng))
+        if rng.random() < self.twin_share:  # after the first frames, either of the two may be the upright one
+            parts = [
+                with_twin(part, rng, is_turned=n > 0 and rng.random() < 0.5) for n, part in enumerate(parts)
+            ]
         return start.map(lambda _, *tensors: torch.cat(tensors), *parts)
 
     def scene(self, later: Episode, ground: UInt8[Tensor, "T 3 H W"], rng: np.random.Generator) -> Episode:
@@ -119,6 +124,18 @@ def covered(scene: Episode, cover: UInt8[Tensor, "T 3 H W"], rng: np.random.Gene
     video[..., top:bottom, left:right] = cover[..., top:bottom, left:right]
     is_under = inside(scene.tracks - torch.from_numpy(corner), (bottom - top, right - left))
     return hide(replace(scene, video=video), is_under)
+
+
+def with_twin(scene: Episode, rng: np.random.Generator, *, is_turned: bool) -> Episode:
+    """The frames beside a copy at another angle, as of two animals that look alike. One is upright."""
+    height, width = scene.video.shape[-2:]
+    motion = cv2.getRotationMatrix2D((width / 2, height / 2), rng.uniform(0, 360), 1)
+    turned = moved(scene, torch.zeros_like(scene.video), motion)
+    own, twin = (turned, scene) if is_turned else (scene, turned)
+    if rng.random() < 0.5:
+        return replace(own, video=torch.cat([own.video, twin.video], dim=-1))
+    tracks = own.tracks + torch.tensor([width, 0])
+    return replace(own, video=torch.cat([twin.video, own.video], dim=-1), tracks=tracks)
 
 
 def hide(scene: Episode, which: Bool[Tensor, "T N"]) -> Episode:

@@ -148,7 +148,7 @@ def describe(net: ReTracker, held_out: LabelledAttempts) -> str:
     is_tried = net.gate.screen(batch.attempt.proposal_cues).sigmoid() >= rules.try_probability
     is_accepted = is_tried & (net.gate(batch.attempt).sigmoid() > rules.accept_probability)
     right, wrong = (100 * is_accepted[rows].float().mean() for rows in (batch.is_right, ~batch.is_right))
-    return f"of held-out second starts, it accepts {right:.1f} % of the right and {wrong:.1f} % of the wrong ones"
+    return f"it accepts {right:.1f} % of the right held-out starts, and {wrong:.1f} % of the wrong ones"
 
 
 def joined(parts: Iterable[LabelledAttempts | None]) -> LabelledAttempts | None:

@@ -1,0 +1,130 @@
+"""A point that returns anywhere in the frame is found again, but not on a look-alike."""
+
+from copy import deepcopy
+
+import cv2
+import numpy as np
+import pytest
+import torch
+from stand_in_gpu import GPU, StandInGpu
+
+from retracker import OnlineTracker, load, track
+from retracker.training.weight_files import with_part
+
+OFF = {"returns.enabled": False}
+SIDE = 56
+OFFSETS = np.array([(x, y) for x in (18.5, 28.5, 38.5) for y in (18.5, 28.5, 38.5)])
+START, END = (12, 14), (150, 100)
+GAP = 3
+
+
+def texture(seed, height, width):
+    noise = np.random.default_rng(seed).uniform(0, 255, (height // 6, width // 6, 3))
+    return cv2.resize(noise, (width, height), interpolation=cv2.INTER_CUBIC).clip(0, 255).astype(np.uint8)
+
+
+GROUND, THING = texture(0, 176, 224) // 4 + 90, texture(1, SIDE, SIDE)
+
+
+def frame(*things):
+    image = GROUND.copy()
+    for (x, y), pixels in things:
+        image[y : y + SIDE, x : x + SIDE] = pixels
+    return image
+
+
+RETURN = [frame((START, THING))] * 2 + [frame()] * GAP + [frame((END, THING))] * 4
+QUERIES = np.c_[np.zeros(len(OFFSETS)), OFFSETS + START]
+
+
+@pytest.fixture(scope="module")
+def tiny():
+    return load("tiny")
+
+
+def share_found(result, corner=END):
+    errors = np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - corner, axis=-1)
+    return ((errors < 1) & result.visible[-1].numpy()).mean()
+
+
+def test_an_object_that_returns_elsewhere_is_found_by_this_stage(tiny):
+    result = track(tiny, RETURN, QUERIES)
+    assert share_found(result) > 0.8 and not result.visible[2 : 2 + GAP].any()
+    assert share_found(track(tiny, RETURN, QUERIES, config=OFF)) < 0.2
+
+
+def test_another_object_is_not_taken_for_it(tiny):
+    video = RETURN[: 2 + GAP] + [frame((END, texture(2, SIDE, SIDE)))] * 4
+    assert not track(tiny, video, QUERIES).visible[2:].any()
+
+
+@pytest.mark.parametrize("quarter_turns", [0, 1, 2])
+def test_a_twin_that_was_there_from_the_start_is_not_taken_for_it(tiny, quarter_turns):
+    both = frame((START, THING), ((150, 14), np.rot90(THING, quarter_turns)))
+    assert share_found(track(tiny, [both] * 2 + RETURN[2:], QUERIES)) < 0.25
+
+
+def test_without_lost_points_nothing_changes(tiny):
+    video = [frame(((12 + 3 * t, 14 + t), THING)) for t in range(4)]
+    assert torch.equal(track(tiny, video, QUERIES).tracks, track(tiny, video, QUERIES, config=OFF).tracks)
+
+
+@pytest.mark.parametrize("fast_cpu", [True, False])
+def test_a_point_that_returns_does_not_depend_on_the_others(tiny, fast_cpu):
+    net = deepcopy(tiny)
+    net.fast_cpu = fast_cpu
+    others = np.c_[np.zeros(20), np.random.default_rng(0).uniform(15, 70, (20, 2))]
+    together = track(net, RETURN, np.r_[others, QUERIES], group_size=32)
+    alone = track(net, RETURN, QUERIES[4:5], group_size=32)
+    assert alone.visible[-1, 0] and torch.equal(alone.tracks[:, 0], together.tracks[:, 24])
+    assert torch.equal(alone.confidence[:, 0], together.confidence[:, 24])
+
+
+@pytest.mark.parametrize("threshold", [0, 1])
+def test_a_callers_threshold_moves_no_point(tiny, threshold):
+    result = track(tiny, RETURN, QUERIES, visible_threshold=threshold)
+    assert torch.equal(result.tracks, track(tiny, RETURN, QUERIES).tracks)
+    assert (result.visible[1:] == (threshold == 0)).all()
+
+
+def test_a_hidden_point_may_be_reported_at_its_best_match_and_stays_hidden(tiny):
+    never = {"returns.accept_probability": 1.0, "returns.report_gain": 0.05}
+    result = track(tiny, RETURN, QUERIES, config=never)
+    assert not result.visible[-1].any()
+    assert np.median(np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - END, axis=-1)) < 4
+
+
+def in_the_gap(net):
+    tracker = OnlineTracker(net)
+    tracker.add_queries(QUERIES[:, 1:])
+    for image in RETURN[:4]:
+        tracker.step(image)
+    return tracker
+
+
+def continued(tracker):
+    return torch.stack([tracker.step(image).tracks for image in RETURN[4:]])
+
+
+def test_a_snapshot_that_is_taken_in_the_gap_finds_the_points_again(tiny):
+    tracker, restored = in_the_gap(tiny), OnlineTracker(tiny)
+    restored.restore(tracker.snapshot())
+    assert torch.equal(continued(restored), continued(tracker))
+
+
+def test_a_snapshot_of_the_same_weights_without_a_gate_goes_on_as_it_did(tiny):
+    earlier, restored = in_the_gap(with_part(tiny, "gate", None)), OnlineTracker(tiny)
+    snapshot = earlier.snapshot() | {"version": 12}
+    del snapshot["config"]["returns"]
+    restored.restore(snapshot)
+    restored.add_queries([[100.0, 100.0]])  # a later point has the stage
+    assert torch.equal(continued(restored)[:, :-1], continued(earlier))
+
+
+def test_a_gpu_finds_the_same_points(tiny):
+    net = deepcopy(tiny)
+    net.fast_cpu = False
+    expected = track(net, RETURN, QUERIES, group_size=16)
+    with StandInGpu():
+        result = track(net.to(GPU), RETURN, QUERIES, group_size=16)
+    assert share_found(result) > 0.8 and torch.equal(result.visible, expected.visible)
