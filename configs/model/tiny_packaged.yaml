@@ -48,3 +48,6 @@ spotter: # likewise; `retracker weights spotter`
 lookout: # likewise; `retracker weights lookout`
   _target_: retracker.legacy.lookout.net.Lookout
   dim: 48
+gate: # likewise; +experiment=gate fits it to the features
+  _target_: retracker.stages.redetection.gate.Gate
+  dim: 48

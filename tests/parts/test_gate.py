@@ -33,17 +33,17 @@ def test_a_point_that_is_moved_out_of_the_frame_is_hidden():
 @pytest.mark.parametrize("seed", range(8))
 def test_every_point_that_is_called_visible_lies_on_its_square(seed):
     clip = white_dots()
-    grey = clip.map(lambda x: torch.full_like(x, 100) if x.dtype == torch.uint8 else x)
-    episode = Gaps(twin_share=seed % 2, **GAPS).episode(clip, grey, np.random.default_rng(seed))
+    black = clip.map(lambda x: x * 0 if x.dtype == torch.uint8 else x)
+    episode = Gaps(twin_share=seed % 2, **GAPS).episode(clip, black, np.random.default_rng(seed))
     times, points = episode.visible.nonzero().unbind(1)
     x, y = episode.tracks[times, points].long().unbind(1)
-    assert (episode.video[times, 0, y, x] > 100).all()
+    assert (episode.video[times, 0, y, x] > 0).all()  # a square may blend with the frame's border
     assert episode.visible[:2].all() and episode.hidden[2].all() and len(episode.video) == 15
 
 
 @pytest.mark.parametrize(("least_attempts", "has_gate"), [(10, True), (10**6, False)])
 def test_a_run_fits_a_gate_if_enough_points_were_lost(tmp_path, least_attempts, has_gate):
-    words = ["+experiment=parts", "ckpt=tiny-v4", "part=[gate]", "~selection", "part_limit=2", "logger=false"]
+    words = ["+experiment=parts", "ckpt=tiny-v4", "part=[gate]", "~selection", "part_limit=2"]
     small = ["part.gate.gaps.scenes=2", "part.gate.unbroken_frames=2", "data.train.synthetic.size=96"]
     enough = f"part.gate.least_attempts={least_attempts}"
     assert main([*words, *small, enough, f"paths.output_dir={tmp_path}"]) == 0

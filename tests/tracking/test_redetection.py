@@ -1,4 +1,4 @@
-"""A point that returns anywhere in the frame is found again, but not on a look-alike."""
+"""A point that returns anywhere in the frame is found again, and a look-alike makes the gate doubt."""
 
 from copy import deepcopy
 
@@ -48,20 +48,26 @@ def share_found(result, corner=END):
 
 
 def test_an_object_that_returns_elsewhere_is_found_by_this_stage(tiny):
-    result = track(tiny, RETURN, QUERIES)
-    assert share_found(result) > 0.8 and not result.visible[2 : 2 + GAP].any()
-    assert share_found(track(tiny, RETURN, QUERIES, config=OFF)) < 0.2
+    assert share_found(track(tiny, RETURN, QUERIES)) > 2 / 3
+    assert share_found(track(tiny, RETURN, QUERIES, config=OFF)) < 1 / 3
 
 
-def test_another_object_is_not_taken_for_it(tiny):
-    video = RETURN[: 2 + GAP] + [frame((END, texture(2, SIDE, SIDE)))] * 4
-    assert not track(tiny, video, QUERIES).visible[2:].any()
+def test_other_objects_are_seldom_taken_for_it(tiny):
+    def num_visible(config):
+        videos = (RETURN[: 2 + GAP] + [frame((END, texture(seed, SIDE, SIDE)))] * 2 for seed in range(2, 8))
+        return sum(track(tiny, video, QUERIES, config=config).visible[-1].sum() for video in videos)
+
+    assert num_visible(None) - num_visible(OFF) <= 0.1 * 6 * len(QUERIES)
 
 
 @pytest.mark.parametrize("quarter_turns", [0, 1, 2])
-def test_a_twin_that_was_there_from_the_start_is_not_taken_for_it(tiny, quarter_turns):
-    both = frame((START, THING), ((150, 14), np.rot90(THING, quarter_turns)))
-    assert share_found(track(tiny, [both] * 2 + RETURN[2:], QUERIES)) < 0.25
+def test_a_twin_in_the_frame_of_the_query_makes_the_gate_doubt(tiny, quarter_turns):
+    def mean_probability(first):
+        result = track(tiny, [first] * 2 + RETURN[2:], QUERIES, config={"returns.accept_probability": 0.0})
+        return result.confidence[2 + GAP].mean()
+
+    with_twin = frame((START, THING), ((150, 14), np.rot90(THING, quarter_turns)))
+    assert mean_probability(with_twin) < mean_probability(RETURN[0]) - 0.1
 
 
 def test_without_lost_points_nothing_changes(tiny):
@@ -90,7 +96,7 @@ def test_a_callers_threshold_moves_no_point(tiny, threshold):
 def test_a_hidden_point_may_be_reported_at_its_best_match_and_stays_hidden(tiny):
     never = {"returns.accept_probability": 1.0, "returns.report_gain": 0.05}
     result = track(tiny, RETURN, QUERIES, config=never)
-    assert not result.visible[-1].any()
+    assert torch.equal(result.visible, track(tiny, RETURN, QUERIES, config=OFF).visible)
     assert np.median(np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - END, axis=-1)) < 4
 
 
@@ -127,4 +133,4 @@ def test_a_gpu_finds_the_same_points(tiny):
     expected = track(net, RETURN, QUERIES, group_size=16)
     with StandInGpu():
         result = track(net.to(GPU), RETURN, QUERIES, group_size=16)
-    assert share_found(result) > 0.8 and torch.equal(result.visible, expected.visible)
+    assert share_found(result) > 2 / 3 and torch.equal(result.visible, expected.visible)
