@@ -8,6 +8,8 @@ defaults:
 ckpt: dino
 model:
   image_size: 448 # beside DINOv2, more pixels cost the CNN little
+  tracking:
+    returns: {report_gain: 0.05} # a hidden point is reported at its best match
   backbone:
     dino:
       _target_: retracker.models.backbones.dino_join.DinoJoin

@@ -10,6 +10,7 @@ from retracker.stages.config import TrackingConfig
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion import step as motion
 from retracker.stages.patches import step as patches
+from retracker.stages.patches.state import PatchState
 from retracker.stages.redetection import step as redetection
 from retracker.stages.small_objects import step as small_objects
 from retracker.stages.state import GroupState
@@ -18,7 +19,7 @@ from retracker.stages.turning import step as turning
 from retracker.stages.verifier import step as verifier
 from retracker.stages.verifier.cues import with_cues
 from retracker.stages.visibility import step as visibility
-from retracker.types import Tracks
+from retracker.types import Tracks, TrackState
 
 
 def step(
@@ -29,21 +30,13 @@ def step(
     prior = motion.predict(state.layers, frame.flow, config.motion)
     search = motion.move_lost_points(state.network, prior, config.motion)
 
-    # 2. Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
-    prediction, network = net.step(
-        frame.features, search, births.xy[None], births.born[None], births=len(births.slots) > 0
-    )
-
-    # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
-    templates = patches.admit(state.patches, frame.grey_levels, births, config.patches)
-    aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
+    # 2. Network, and 3. patches.
+    first = locate(net, frame, search, state.patches, births, config)
 
     # 4. Re-detection: lost points start again from their best match anywhere, and a gate decides.
     returns = redetection.admit(net, frame, state.returns, births, config)
-    first = redetection.Hypothesis(prediction, network, aligned, templates)
-    (prediction, network, aligned, templates), outcome = redetection.search_lost(
-        net, frame, state, returns, first, config
-    )
+    chosen, outcome = redetection.search_lost(net, frame, state, returns, first, config)
+    prediction, network, aligned, templates = chosen
     is_new = births.born if outcome is None else births.born | outcome.is_back  # its past says nothing
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
     confidence = visibility.confidence_before_verifier(prediction, aligned, config)
@@ -64,7 +57,7 @@ def step(
     turns, turned = turning.turn(net.steerer, frame.features, state.turns, network, births, config.turning)
     layers = motion.move_layers(layers, network, turned)
 
-    # 8. Verifier: judge each track by how well the stages have agreed. Nothing is fed back.
+    # 8. Verifier: judge each track by how well the stages have agreed. A point that it vetoes is lost.
     evidence = verifier.gather_evidence(state.network, prediction, aligned, prior, layers)
     if evidence is not None and net.verifier is not None and net.verifier.cues is not None:
         evidence = with_cues(evidence, frame.features, network, prediction, sighting, turns)
@@ -87,3 +80,24 @@ def step(
         dots=markers,
         returns=returns,
     )
+
+
+def locate(
+    net: ReTracker,
+    frame: EncodedFrame,
+    search: TrackState | None,
+    templates: PatchState | None,
+    births: Births,
+    config: TrackingConfig,
+) -> redetection.Hypothesis:
+    """Where network and patches find the points, starting from where the ``search`` expects them."""
+    # Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
+    any_born = len(births.slots) > 0
+    prediction, network = net.step(
+        frame.features, search, births.xy[None], births.born[None], births=any_born
+    )
+
+    # Patches: align the grey values around each query; where they fit, tracking goes on from there.
+    templates = patches.admit(templates, frame.grey_levels, births, config.patches)
+    aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
+    return redetection.Hypothesis(prediction, network, aligned, templates)

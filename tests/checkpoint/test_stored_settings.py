@@ -30,7 +30,7 @@ def test_a_file_states_every_setting_exactly_once(tiny, tmp_path):
     config, _ = read_weights(tmp_path / "net.safetensors")
     names = [name for name, _ in flatten(config["tracking"])]
     names += [name for key, name in SHORTHANDS.items() if key in config]
-    assert sorted(names) == sorted(name for name in SETTINGS if not name.startswith("dino."))  # if changed
+    assert sorted(names) == sorted(name for name in SETTINGS if not name.startswith(("dino.", "returns.")))
 
 
 def test_changed_settings_come_back(tiny, tmp_path):
@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 15
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "16"})
-    with pytest.raises(ValueError, match="version 16, and this ReTracker reads 1 to 15"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 16
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "17"})
+    with pytest.raises(ValueError, match="version 17, and this ReTracker reads 1 to 16"):
         load(tmp_path / "later.safetensors")
 
 
@@ -149,8 +149,12 @@ def test_weights_of_version_8_have_no_lookout(tmp_path):
 
 
 def test_weights_of_version_11_are_saved_again_with_the_present_paths_of_their_classes(tiny, tmp_path):
-    assert tiny.config["verifier"]["_target_"] == "retracker.models.verifier.Verifier"
-    save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
+    earlier, _ = read_weights("dino-v1")
+    config = tiny.config | {
+        key: earlier[key] for key in ("_target_", "choice", "verifier", "steerer", "lookout")
+    }
+    assert config["verifier"]["_target_"] == "retracker.models.verifier.Verifier"
+    save_safetensors(tiny, config, tmp_path / "net.safetensors")
     saved = load(tmp_path / "net.safetensors")
     parts = [saved.config, *(saved.config[name] for name in ("choice", "verifier", "steerer", "lookout"))]
     assert [part["_target_"].removeprefix("retracker.") for part in parts] == [

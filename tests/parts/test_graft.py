@@ -17,12 +17,14 @@ def graft(from_hub, tmp_path):
     return lambda *sources: main(["weights", "graft", *sources, str(tmp_path / "out.safetensors"), "--half"])
 
 
-def test_the_command_reproduces_dino(graft, tmp_path):
+def test_the_command_reproduces_dino_but_for_its_gate(graft, tmp_path):
     assert graft("tiny", "dino-v1") == 0
     config, tensors = read_weights(tmp_path / "out.safetensors")
     expected_config, expected_tensors = read_weights("dino")
+    del expected_config["gate"], expected_config["tracking"]["returns"]
     assert differences(config, expected_config) == []
-    torch.testing.assert_close(tensors, expected_tensors, rtol=0, atol=0)
+    network = {name: x for name, x in expected_tensors.items() if not name.startswith("gate.")}
+    torch.testing.assert_close(tensors, network, rtol=0, atol=0)
 
 
 def test_a_graft_has_only_the_fitted_parts_of_its_base(graft, tmp_path):

@@ -24,6 +24,7 @@ from retracker.training.parts.refiner import clips, examples, training
 from retracker.training.parts.refiner.recording import Symmetry, record, replay
 from retracker.types import CellGrid, FeatureLevel, Queries
 
+ONE_START = {"returns.enabled": False}
 SOURCE = examples.Source(num_tracks=6, retention=0.0, label_noise=0.15, num_repeats=1)
 
 
@@ -39,7 +40,9 @@ def clip():
 
 @pytest.fixture(scope="module")
 def tracks(net, clip):
-    return examples.collect(OnlineTracker(net, 96), net.refiner, clip, SOURCE, np.random.default_rng(0))
+    return examples.collect(
+        OnlineTracker(net, 96, config=ONE_START), net.refiner, clip, SOURCE, np.random.default_rng(0)
+    )
 
 
 def test_tracks_one_after_the_other_are_replayed_as_they_were_tracked(net, tracks):
@@ -51,7 +54,7 @@ def test_tracks_one_after_the_other_are_replayed_as_they_were_tracked(net, track
 
 def test_each_recording_begins_at_its_own_query(net, clip):
     queries = Queries(xy=10 + 5 * torch.arange(20.0).view(10, 2), frame=torch.tensor([3, 1] * 5))
-    recordings = record(OnlineTracker(net, 128), clip.video[:5], queries)
+    recordings = record(OnlineTracker(net, 128, config=ONE_START), clip.video[:5], queries)
     torch.testing.assert_close(torch.stack([track.last.xy[0, 0] for track in recordings]), queries.xy)
 
 
@@ -88,12 +91,16 @@ def test_a_track_is_cut_only_where_it_is_lost_for_good(tracks, lost, kept):
 
 def test_a_clip_without_a_visible_point_gives_no_tracks(net, clip):
     empty = replace(clip, visible=torch.zeros_like(clip.visible))
-    assert not examples.collect(OnlineTracker(net, 96), net.refiner, empty, SOURCE, np.random.default_rng(0))
+    assert not examples.collect(
+        OnlineTracker(net, 96, config=ONE_START), net.refiner, empty, SOURCE, np.random.default_rng(0)
+    )
 
 
 def test_repeated_tracks_take_no_more_memory(net, clip):
     source = replace(SOURCE, num_repeats=3)
-    repeated = examples.collect(OnlineTracker(net, 96), net.refiner, clip, source, np.random.default_rng(0))
+    repeated = examples.collect(
+        OnlineTracker(net, 96, config=ONE_START), net.refiner, clip, source, np.random.default_rng(0)
+    )
     assert list(Counter(map(id, repeated)).values()) == [3] * SOURCE.num_tracks
 
 
@@ -138,7 +145,7 @@ def test_the_refiner_of_dino_is_replayed_as_it_tracked(clip):
     net.load_state_dict(load("tiny").state_dict(), strict=False)
     torch.nn.init.normal_(net.refiner.semantic_token[-1].weight, std=2.0)  # else DINOv2 has no say
     queries = clip.queries.map(lambda x: x[clip.queries.frame == 0])
-    [recording, *_] = record(OnlineTracker(net, 64), clip.video[:4], queries)
+    [recording, *_] = record(OnlineTracker(net, 64, config=ONE_START), clip.video[:4], queries)
     blind = replace(recording, similarities=tuple(map(torch.zeros_like, recording.similarities)))
     replayed, without = (replay(net.refiner, each)[-1].xy for each in (recording, blind))
     torch.testing.assert_close(replayed, recording.estimates[-1].xy, atol=0.05, rtol=0)
@@ -168,7 +175,7 @@ def test_a_refiner_that_reads_more_than_is_recorded_is_refused(net, clip):
     peeking = deepcopy(net)
     peeking.refiner.__class__ = Peeking
     tracks = examples.collect(
-        OnlineTracker(peeking, 96), peeking.refiner, clip, SOURCE, np.random.default_rng(0)
+        OnlineTracker(peeking, 96, config=ONE_START), peeking.refiner, clip, SOURCE, np.random.default_rng(0)
     )
     with pytest.raises(ValueError, match="a Peeking cannot be replayed"):
         training.check_replay(peeking.refiner, tracks)

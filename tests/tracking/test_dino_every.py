@@ -286,7 +286,7 @@ def test_weights_store_the_setting(model, tmp_path):
 
 
 def test_the_default_adds_nothing_to_the_settings_by_which_stored_runs_are_known():
-    assert TrackingConfig().to_dict().keys() - TrackingConfig().to_stored().keys() == {"dino"}
+    assert TrackingConfig().to_dict().keys() - TrackingConfig().to_stored().keys() == {"dino", "returns"}
 
 
 def test_weights_without_dinov2_say_that_the_setting_does_nothing(caplog):

@@ -14,7 +14,7 @@ from retracker.stages.selection import select, wait_for_slots
 from retracker.tracking import groups
 from retracker.tracking.queries import grid_points
 
-MOST_STALLS = 5  # copies and waits in a frame
+MOST_STALLS = 6  # copies and waits in a frame
 MOST_OPERATORS = 2800  # in a frame: the host starts each, so they limit the frame rate
 SIZE = 128
 THROW = np.array([[20.5 + 17 * t, 100.5 - 22 * t + 2 * t**2] for t in range(6)])
@@ -56,7 +56,7 @@ def batch_sizes(tracker):
 
 
 @pytest.mark.parametrize("num_copies", [1, 8])
-def test_the_host_copies_or_waits_at_most_five_times_in_a_frame(on_gpu, num_copies):
+def test_the_host_copies_or_waits_at_most_six_times_in_a_frame(on_gpu, num_copies):
     tracker = OnlineTracker(on_gpu)
     with StandInGpu() as gpu:
         for image in VIDEO[:3]:  # constants are copied once, in the first two frames

@@ -34,7 +34,7 @@ from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import reconfigured
 from retracker.types import VideoSample
 
-UNAIDED = {"spots.enabled": False, "dots.enabled": False, "verifier.enabled": False}
+UNAIDED = {f"{stage}.enabled": False for stage in ("returns", "spots", "dots", "verifier")}
 CLIPS_PER_ROUND = 12
 STEPS_PER_ROUND = 25
 FIRST_SHARE = 0.2  # of the buffer is filled before the first step
