@@ -38,9 +38,7 @@ log = logging.getLogger(__name__)
 PARTS = "parts"  # in a run's directory: the configuration and the checkpoints of the parts
 FINISHED = "finished"  # in their folder: the hash of the tracker that they gave
 OF_LOADERS = ("batch_size", "num_workers")  # keys of data that parts do not read
-STAGE_OF_PART = MappingProxyType(
-    {"steerer": "turning", "spotter": "spots", "verifier": "verifier", "gate": "returns"}
-)
+STAGE_OF_PART = MappingProxyType({"steerer": "turning", "spotter": "spots", "verifier": "verifier"})
 
 
 def finish(cfg: DictConfig, net: ReTracker) -> Path:

@@ -65,6 +65,8 @@ def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
     """A configuration without the fitted parts or cues that the weights lack: training makes none."""
     parts = ("steerer", "spotter", "lookout", "gate")
     lacking = [part for part in parts if model.get(part) and not stored.get(part)]
+    if model.get("gate") and model["backbone"].get("dino") and not stored.get("backbone", {}).get("dino"):
+        lacking.append("gate")  # it has never seen DINOv2's cosines
     model = dict(model) | dict.fromkeys(lacking)
     if model.get("verifier") and stored.get("verifier") and "cues" not in stored["verifier"]:
         model["verifier"] = {key: value for key, value in model["verifier"].items() if key != "cues"}

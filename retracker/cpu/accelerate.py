@@ -174,7 +174,7 @@ def rows_are_independent(net: ReTracker) -> bool:
     Torch's matrix products round differently for different sizes. One that a researcher writes into the
     model is not noticed here; points then depend on their company by rounding.
     """
-    return vars(net).get("rows_are_independent", False)
+    return net.rows_are_independent
 
 
 @contextmanager

@@ -66,7 +66,7 @@ def step(
     # 9. Visibility: what is reported, and why a point is hidden.
     tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
     is_seen = visibility.is_seen(tracks, prediction, aligned, verdict, births.born, config, sighting)
-    tracks, returns = redetection.report(tracks, is_seen, returns, outcome)
+    tracks, returns = redetection.report(tracks, is_seen, returns, outcome, frame.net_size)
 
     # 10. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
     tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)

@@ -115,14 +115,15 @@ class ReTracker(Network):
 
 
 def missing_stages(net: ReTracker) -> list[str]:
-    """The stages of the whole tracker for which these weights have no net."""
+    """The stages that every training gives a net, and for which these weights have none."""
     nets = {"turning": net.steerer, "spots": net.spotter, "verifier": net.verifier}
     return [stage for stage, part in nets.items() if part is None]
 
 
 def silenced_stages(net: ReTracker, config: TrackingConfig) -> list[str]:
     """The stages that these weights use, and that ``config`` leaves enabled but without what they need."""
-    used = (stage for stage in NEEDS if net.tracking.is_on(stage) and stage not in missing_stages(net))
+    lacking = missing_stages(net) + ["returns"] * (net.gate is None)
+    used = (stage for stage in NEEDS if net.tracking.is_on(stage) and stage not in lacking)
     return [stage for stage in used if getattr(config, stage).enabled and not config.is_on(stage)]
 
 

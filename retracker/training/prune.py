@@ -26,6 +26,8 @@ def prune(net: ReTracker, channels: Sequence[int], num_images: int, textures: st
     """The net with so many ``channels`` at its middle and fine level, chosen on rendered images."""
     if net.steerer is not None:  # it is fitted to the channels
         net = with_part(net, "steerer", None)
+    if net.gate is not None:  # one of its cues needs the steerer
+        net = with_part(net, "gate", None)
     backbone = net.backbone
     if not (isinstance(backbone, XFeat) and backbone.separate_fine and backbone.lateral is not None):
         raise ValueError("expected an XFeat backbone with lateral and separate_fine")

@@ -1,12 +1,18 @@
 """Made gaps keep their labels true, and a run fits a gate with them."""
 
+from unittest.mock import Mock
+
 import numpy as np
 import pytest
 import torch
 
-from retracker import load
+from retracker import Detector, load
+from retracker.study.batch.options import TrackOptions
+from retracker.study.batch.requests import run_facts
+from retracker.tracking.names import Names
 from retracker.train import main
 from retracker.training.parts.gaps import Episode, Gaps, moved
+from retracker.training.weight_files import with_part
 
 GAPS = dict(
     scenes=6, absent_share=0.2, in_place_share=0.3, covered_share=0.5, max_shift=0.4, turn_deg=20, zoom=0.1
@@ -48,3 +54,15 @@ def test_a_run_fits_a_gate_if_enough_points_were_lost(tmp_path, least_attempts, 
     enough = f"part.gate.least_attempts={least_attempts}"
     assert main([*words, *small, enough, f"paths.output_dir={tmp_path}"]) == 0
     assert (load(tmp_path / "tracker.safetensors").gate is not None) == has_gate
+
+
+def test_a_gate_does_not_outdate_the_results_of_a_detector(tmp_path):
+    (file := tmp_path / "detector.safetensors").write_bytes(b"weights")
+    detector = Mock(spec=Detector, keyframes=torch.zeros(0, 4))
+    tiny = load("tiny")
+    earlier = with_part(tiny, "gate", None)
+    earlier.config = {key: value for key, value in tiny.config.items() if key != "gate"}
+    runs = [
+        run_facts(TrackOptions(queries=file), net, [], detector, Names()).digest() for net in (earlier, tiny)
+    ]
+    assert runs[0] == runs[1]

@@ -53,3 +53,9 @@ def test_a_snapshot_of_the_earlier_weights_names_them(from_hub):
     snapshot = OnlineTracker(load("dino-v1")).snapshot()
     with pytest.raises(ValueError, match="dino-v1"):
         OnlineTracker(load("dino")).restore(snapshot)
+
+
+def test_a_network_that_gains_dinov2_loses_its_gate():
+    model = to_dict(compose_config("train", ["model=dino"]).model)
+    assert config_to_train(model, read_weights("tiny")[0])["gate"] is None
+    assert config_to_train(model, read_weights("dino")[0])["gate"] is not None

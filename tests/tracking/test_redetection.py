@@ -8,7 +8,7 @@ import pytest
 import torch
 from stand_in_gpu import GPU, StandInGpu
 
-from retracker import OnlineTracker, load, track
+from retracker import OnlineTracker, Reason, load, track
 from retracker.training.weight_files import with_part
 
 OFF = {"returns.enabled": False}
@@ -98,6 +98,14 @@ def test_a_hidden_point_may_be_reported_at_its_best_match_and_stays_hidden(tiny)
     result = track(tiny, RETURN, QUERIES, config=never)
     assert torch.equal(result.visible, track(tiny, RETURN, QUERIES, config=OFF).visible)
     assert np.median(np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - END, axis=-1)) < 4
+
+
+def test_a_point_that_has_left_the_frame_is_reported_outside(tiny):
+    wide = texture(3, 176, 420)
+    pan = [wide[:, 14 * t : 224 + 14 * t] for t in range(10)]
+    result = track(tiny, pan, [[0, 30.0, 60.0], [0, 45.0, 110.0]], config={"returns.report_gain": 0.0})
+    has_left = result.reason == Reason.OUTSIDE
+    assert has_left[-1].any() and (result.tracks[has_left][:, 0] < 0).all()
 
 
 def in_the_gap(net):

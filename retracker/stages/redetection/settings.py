@@ -15,7 +15,7 @@ class ReturnConfig:
     # Cosine that a place loses for each unit of log(1 + distance / 24 pixels) from where the point is
     # expected. Of two equal places, the nearer one is proposed.
     distance_cost: Amount = 0.005
-    # The gate's probability that a proposal is right, above which it gets a second start. It only saves time.
+    # The gate's probability that a proposal is right, above which it gets a second start, which takes time.
     try_probability: Probability = 0.2
     # The gate's probability above which the point goes on from the second start. At 0.75, a wrong position
     # costs three times as much as a point that stays lost.

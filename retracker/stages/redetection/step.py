@@ -9,6 +9,8 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.geometry.coords import inside
+from retracker.media.resizing import Size
 from retracker.models.network import QUERY_LOGIT
 from retracker.models.ops import probability
 from retracker.stages.config import TrackingConfig
@@ -91,7 +93,7 @@ def search_lost(
     is_lost = state.has_query & (state.lost_frames > 0) & is_doubtful
     if before.spots is not None:
         is_lost = is_lost & ~before.spots.leads  # the spotter has a search of its own
-    if not is_lost.any():  # the stage's only wait for a GPU
+    if not is_lost.any():  # a GPU is waited for here, and once more if a point is lost
         return first, None
 
     lost = propose(net.gate, frame, state, first, rows_for(is_lost, net), is_lost, rules)
@@ -102,7 +104,7 @@ def search_lost(
         match_xy=first.aligned.xy.index_copy(0, lost.slots, lost.xy),
         is_matched=never.index_copy(0, lost.slots, lost.is_matched),
     )
-    if select(lost.is_promising).is_empty:
+    if not lost.is_promising.any():
         return first, outcome
 
     tried = lost.map(itemgetter(rows_for(lost.is_promising, net)))
@@ -165,14 +167,15 @@ def judge(net: gate.Gate, frame: EncodedFrame, tried: Candidates, second: Hypoth
 
 
 def report(
-    tracks: Tracks, is_seen: Bool[Tensor, " N"], state: Returns | None, outcome: Outcome | None
+    tracks: Tracks, is_seen: Bool[Tensor, " N"], state: Returns | None, outcome: Outcome | None, size: Size
 ) -> tuple[Tracks, Returns | None]:
-    """Put hidden points at their best match, and count for how long each point has been lost."""
+    """Put hidden points at their best match, unless they have left the frame, and count lost frames."""
     if state is None:
         return tracks, None
     is_lost = ~is_seen
     if outcome is not None:
-        xy = torch.where((outcome.is_matched & is_lost)[:, None], outcome.match_xy, tracks.tracks)
+        has_left = ~inside(tracks.tracks, size)
+        xy = torch.where((outcome.is_matched & is_lost & ~has_left)[:, None], outcome.match_xy, tracks.tracks)
         confidence = torch.where(outcome.is_back, outcome.probability, tracks.confidence)
         tracks = replace(tracks, tracks=xy, confidence=confidence)
         is_lost = is_lost | outcome.is_back  # the network may need the gate in the next frame, too

@@ -5,7 +5,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from torch import nn
 
@@ -24,7 +24,7 @@ from retracker.study.videos.result_files import INDEX, Request, files_named, nam
 from retracker.study.videos.result_folder import video_fingerprint
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.snapshot import digest, digest_of_tensors
+from retracker.tracking.snapshot import digest, digest_of_tensors, snapshot_digest
 
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measuring.OPTIONS}
@@ -99,10 +99,18 @@ def run_facts(
 ) -> RunFacts:
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
-    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_stored()
-    points_asked = (
-        detecting.facts_of(args, queries)
-        if isinstance(queries, Detector)
-        else digest_of_tensors(vars(queries))
-    )
+    config, settings = getattr(model, "config", None), check_tracker(model).tracking.to_stored()
+    if isinstance(queries, Detector):
+        # The tracker only carries its corrections over a few frames, so a gate must not outdate a study.
+        weights = snapshot_digest(model.state_dict()), without_gate(config), without_gate(settings)
+        return RunFacts(video, detecting.facts_of(args, queries), names.points, weights, options)
+    weights = digest(model), config, settings
+    points_asked = digest_of_tensors(vars(queries))
     return RunFacts(video, points_asked, names.points, weights, options)
+
+
+def without_gate(config: Any) -> Any:
+    """A network's configuration, or its settings, without what belongs to re-detection."""
+    if not isinstance(config, dict):
+        return config
+    return {key: without_gate(part) for key, part in config.items() if key not in ("gate", "returns")}

@@ -26,7 +26,7 @@ from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.gaps import Episode, Gaps, unbroken
 from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import with_part
-from retracker.types import TensorStruct
+from retracker.types import TensorStruct, VideoSample
 
 GATE = "retracker.stages.redetection.gate.Gate"
 RECORDING = {"returns.enabled": True, "returns.try_probability": 0.0, "returns.accept_probability": 1.0}
@@ -83,10 +83,12 @@ class GateFit:
         def episodes() -> Iterator[list[Episode]]:
             for other, clip in pairwise(map(unbroken, fitting.labelled_clips(num_clips + 1))):
                 yield [clip.map(lambda x: x[: self.unbroken_frames]), self.gaps.episode(clip, other, rng)]
-            for other, clip in pairwise(map(unbroken, real)):
-                yield [self.gaps.episode(clip, other, rng)]
+            for sample in real:  # clips of one video would show its points where they count as absent
+                others = [other for other in real if video_of(other) != video_of(sample)]
+                ground = unbroken(others[rng.integers(len(others))]) if others else clip
+                yield [self.gaps.episode(unbroken(sample), ground, rng)]
 
-        total = num_clips + max(0, len(real) - 1)
+        total = num_clips + len(real)
         return [
             joined(attempts for episode in of_clip for attempts in self.record(net, episode))
             for of_clip in with_progress(episodes(), "tracking", total=total, unit="clips")
@@ -132,6 +134,11 @@ class GateFit:
             validate=lambda: {"loss": float(gate_loss(gate, held_out))},
         )
         fitting.learn(objective, self.training)
+
+
+def video_of(clip: VideoSample) -> str:
+    """The name of a model-labelled clip, without its number."""
+    return str(clip.name).rpartition("/")[0]
 
 
 def gate_loss(gate: Gate, batch: LabelledAttempts) -> Float[Tensor, ""]:
