@@ -56,7 +56,8 @@ def test_a_snapshot_holds_its_state(clip):
 
 def test_it_can_only_hide_points_and_never_in_their_query_frame(clip):
     def visible(**options):
-        return track(net, clip.video, queries_txy(clip), **options).visible
+        alone = {"returns.enabled": False}  # the gate may bring back a point that the verifier has hidden
+        return track(net, clip.video, queries_txy(clip), config=alone, **options).visible
 
     net, age = load("tiny"), torch.arange(6)[:, None] - clip.queries.frame
     net.verifier.head[-1].bias[1] = -1000.0

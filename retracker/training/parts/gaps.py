@@ -45,13 +45,12 @@ class Gaps:
     def episode(self, clip: Episode, other: Episode, rng: np.random.Generator) -> Episode:
         """The clip's beginning, a blank frame, and then its later frames as scenes before ``other`` ones."""
         start = clip.map(lambda x: x[:FIRST_FRAMES])
-        blank = absent(start.map(lambda x: x[:1]), torch.full_like(start.video[:1], rng.integers(256)))
+        blank = absent(start.map(lambda x: x[:1]), torch.full_like(start.video[:1], int(rng.integers(256))))
         parts = [start, blank]
+        height, width = clip.video.shape[-2:]
         for _ in range(self.scenes):
             later = some_frames(clip, rng)
-            ground = torch.stack(
-                [resize(frame, clip.video.shape[-2:]) for frame in some_frames(other, rng).video]
-            )
+            ground = torch.stack([resize(frame, (height, width)) for frame in some_frames(other, rng).video])
             parts.append(self.scene(later, ground, rng))
         if rng.random() < self.twin_share:  # after the first frames, either of the two may be the upright one
             parts = [
