@@ -10,8 +10,8 @@ badja:
   machine: one core of an AMD EPYC
   columns: [tracker, "delta_seg: % near the joint", "delta_3px: % within 3 pixels"]
   rows:
-    - ["`tiny`", 60.1, 19.2]
-    - ["`dino`", 63.4, 20.8]
+    - ["`tiny`", 59.6, 19.4]
+    - ["`dino`", 69.3, 21.4]
     - ["`small`", 64.2, 21.2]
     - [Lucas-Kanade, 42.4, 7.2]
     - ["CoTracker (2023), on the original data", 64.6, 17.6]
@@ -19,12 +19,12 @@ badja:
 davis:
   method: >-
     python -m retracker.eval benchmark=tapvid_davis benchmark.max_frames=32 benchmark.resolution=native, on the ten videos that
-    the model card names, and for the first column of figures on the other 20
+    the model card names, and for the first column of figures on the other 20, without the gates
   machine: x86 CPU
   columns: [tracker, AJ on the other 20, AJ on the ten, delta_avg on the ten, OA on the ten]
   rows:
-    - ["`tiny`", 68.2, 72.6, 83.0, 90.2]
-    - ["`dino`", 70.0, 74.3, 83.6, 92.5]
+    - ["`tiny`", 68.2, 72.7, 83.1, 90.1]
+    - ["`dino`", 70.0, 74.4, 83.8, 92.6]
     - ["`small`", 69.4, 73.3, 83.2, 92.4]
     - [Lucas-Kanade, "", 57.6, 70.0, 76.9]
 
@@ -46,11 +46,11 @@ eight:
   machine: x86 CPU
   columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`small`", "`tiny`, a keyframe every 50 frames"]
   rows:
-    - [animals, 35 / 24, 86.7 / 2.1, 87.6 / 2.2, 74.4 / 9.7, 99.5 / 0.2]
-    - [look-alikes, 48 / 29, 83.6 / 9.2, 87.5 / 9.0, 78.6 / 18.3, 96.8 / 0.8]
-    - [small and fast, 3 / 75, 59.6 / 4.9, 57.7 / 6.9, 59.4 / 4.9, 81.7 / 3.5]
+    - [animals, 35 / 24, 84.7 / 3.6, 85.7 / 3.9, 74.4 / 9.7, 99.5 / 0.2]
+    - [look-alikes, 48 / 29, 83.8 / 8.0, 87.5 / 9.0, 78.6 / 18.3, 96.8 / 0.8]
+    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 59.4 / 4.9, 81.7 / 3.5]
     - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.3, 0.0]
-    - [corrections needed per 100 positions, 5.8, 1.4, 1.6, 1.9, ""]
+    - [corrections needed per 100 positions, 5.8, 1.5, 1.6, 1.9, ""]
 
 further:
   method: >-
@@ -60,13 +60,13 @@ further:
   columns: [right / wrong, videos, "`tiny`", "`dino`", Lucas-Kanade]
   rows:
     - [animals, 2, 78.5 / 0.0, 98.0 / 0.0, 42.4 / 8.7]
-    - [limbs, 4, 31.4 / 12.8, 40.5 / 14.4, 22.1 / 50.0]
-    - [long videos, 1, 60.1 / 14.7, 53.8 / 20.9, 17.6 / 52.5]
-    - [look-alikes, 2, 71.0 / 17.9, 77.2 / 13.4, 42.7 / 17.3]
+    - [limbs, 4, 31.6 / 12.7, 40.8 / 15.4, 22.1 / 50.0]
+    - [long videos, 1, 59.6 / 13.7, 53.8 / 20.5, 17.6 / 52.5]
+    - [look-alikes, 2, 70.6 / 18.6, 77.3 / 13.4, 42.7 / 17.3]
     - [small and fast, 2, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
     - [tissue and materials, 1, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
-    - [mean of the videos, 12, 64.1 / 8.9, 71.4 / 8.8, 39.7 / 32.5]
-    - [mean of these kinds, "", 72.2 / 8.0, 77.4 / 8.1, 45.8 / 28.5]
+    - [mean of the videos, 12, 64.1 / 8.9, 71.5 / 9.1, 39.7 / 32.5]
+    - [mean of these kinds, "", 72.1 / 7.9, 77.5 / 8.2, 45.8 / 28.5]
 
 dogman:
   method: >-
@@ -83,13 +83,13 @@ dogman:
 
 ablations:
   method: >-
-    python tools/ablations.py --ckpt tiny --data-root /data --videos development/ test/ --clicks 3; the changes
+    python tools/ablations.py --ckpt tiny --data-root /data --videos development/ test/ --clicks 3, with tiny before it had a gate; the changes
     and their intervals over videos, by Student's t on the paired differences
   machine: Intel Xeon at 2.0 GHz, one thread
   columns: [variant, "DAVIS: AJ", "development: right", "development: wrong", "test: right", "test: wrong"]
   rows:
     - ["all stages", 72.6, 76.2, 7.9, 66.8, 7.6]
-    - ["no re-detection", +0.0 ± 0.7, -0.3 ± 0.6, -0.1 ± 0.4, +0.2 ± 1.0, -0.2 ± 0.6]
+    - ["no search near the last place", +0.0 ± 0.7, -0.3 ± 0.6, -0.1 ± 0.4, +0.2 ± 1.0, -0.2 ± 0.6]
     - ["no turning of templates", +0.1 ± 0.8, -9.8 ± 14.1, -0.1 ± 2.1, -3.6 ± 6.0, -0.8 ± 1.1]
     - ["no tracking of small objects", +0.4 ± 0.5, -21.9 ± 28.6, +7.1 ± 8.8, -3.7 ± 11.2, +1.0 ± 5.3]
     - ["no detection of slowly moving objects", +0.0 ± 0.0, +0.1 ± 0.8, +0.6 ± 1.0, +0.3 ± 0.5, +0.0 ± 0.0]
