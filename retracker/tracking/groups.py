@@ -75,6 +75,13 @@ class PointGroup:
         self._queries = torch.cat([self._queries, queries])
         return len(slots)
 
+    def remove(self, slot: int) -> None:
+        """Free a slot. It is still computed with the others, but its point is no longer searched for."""
+        self.ids[slot] = None
+        if (returns := self.state.returns) is not None:
+            is_kept = torch.arange(len(returns.has_query), device=returns.has_query.device) != slot
+            self.state = replace(self.state, returns=replace(returns, has_query=returns.has_query & is_kept))
+
     def enlarge(self, size: int) -> None:
         """Append free slots until there are so many."""
         self.ids += [None] * (size - len(self.ids))

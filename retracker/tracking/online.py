@@ -148,7 +148,7 @@ class OnlineTracker:
         for key in keys:
             if self._born.pop(key, None) is None:
                 group, slot = places[key]
-                group.ids[slot] = None
+                group.remove(slot)
         self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
 
     @usual_defaults()

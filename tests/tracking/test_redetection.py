@@ -93,19 +93,54 @@ def test_a_callers_threshold_moves_no_point(tiny, threshold):
     assert (result.visible[1:] == (threshold == 0)).all()
 
 
-def test_a_hidden_point_may_be_reported_at_its_best_match_and_stays_hidden(tiny):
-    never = {"returns.accept_probability": 1.0, "returns.report_gain": 0.05}
-    result = track(tiny, RETURN, QUERIES, config=never)
-    assert torch.equal(result.visible, track(tiny, RETURN, QUERIES, config=OFF).visible)
-    assert np.median(np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - END, axis=-1)) < 4
+@pytest.fixture
+def dino(from_hub):
+    from_hub("facebook/dinov2-small")
+    return load("dino")
 
 
-def test_a_point_that_has_left_the_frame_is_reported_outside(tiny):
+def test_with_dinov2_a_hidden_point_is_reported_at_its_best_match_and_stays_hidden(dino):
+    result = track(dino, RETURN, QUERIES, config={"returns.accept_probability": 1.0})
+    assert torch.equal(result.visible, track(dino, RETURN, QUERIES, config=OFF).visible)
+    errors = np.linalg.norm(result.tracks[-1].numpy() - OFFSETS - END, axis=-1)
+    assert np.median(errors) < 20  # a token covers so many pixels
+
+
+def test_a_point_that_has_left_the_frame_is_reported_outside(dino):
     wide = texture(3, 176, 420)
     pan = [wide[:, 14 * t : 224 + 14 * t] for t in range(10)]
-    result = track(tiny, pan, [[0, 30.0, 60.0], [0, 45.0, 110.0]], config={"returns.report_gain": 0.0})
+    result = track(dino, pan, [[0, 30.0, 60.0], [0, 45.0, 110.0]], config={"returns.report_gain": 0.0})
     has_left = result.reason == Reason.OUTSIDE
     assert has_left[-1].any() and (result.tracks[has_left][:, 0] < 0).all()
+
+
+def test_points_return_although_dinov2_skips_frames(dino):
+    assert share_found(track(dino, RETURN, QUERIES, config={"dino.every": 4})) > 1 / 2
+
+
+def test_points_return_backward_in_time(tiny):
+    queries = np.c_[np.full(len(OFFSETS), len(RETURN) - 1), OFFSETS + START]
+    result = track(tiny, RETURN[::-1], queries, backward=True)
+    errors = np.linalg.norm(result.tracks[0].numpy() - OFFSETS - END, axis=-1)
+    assert ((errors < 1) & result.visible[0].numpy()).mean() > 2 / 3
+
+
+def test_points_return_after_a_cut_to_another_shot(tiny):
+    other_shot = np.zeros_like(GROUND) + np.uint8([200, 30, 30])
+    video = RETURN[:2] + [other_shot] * 6 + RETURN[-4:]
+    result = track(tiny, video, QUERIES)
+    assert list(result.cuts) == [2, 8] and not result.visible[2:8].any() and share_found(result) > 2 / 3
+
+
+def test_a_removed_point_is_not_looked_for(tiny):
+    tracker = in_the_gap(tiny)
+    tracker.add_queries([[100.0, 160.0]])
+    tracker.step(RETURN[4])
+    tracker.remove_queries(range(len(QUERIES)))
+    attempts = []
+    with tiny.gate.register_forward_pre_hook(lambda *_: attempts.append(1)):
+        continued(tracker)
+    assert not attempts
 
 
 def in_the_gap(net):

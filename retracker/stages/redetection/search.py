@@ -15,6 +15,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.geometry.coords import cell_centres, grid_of, sample, vector
+from retracker.media.resizing import Size
 from retracker.models import ops
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.redetection.state import Descriptors
@@ -45,9 +46,7 @@ def propose(
 ) -> Proposal:
     """Search the whole frame for the first of each point's descriptors."""
     scores, grid = score_cells(frame, queries)
-    distances = distances_to_cells(expected, grid)
-    logits = PEAK_SHARPNESS * (scores - distance_cost * (distances / SAME_PLACE).log1p())
-    xy = ops.best_cell(logits[None], grid, PEAK_WINDOW)[0][0]
+    xy = peak(scores - distance_cost * remoteness(expected, grid), grid)
     is_near = is_same_place(xy, grid)
     return Proposal(
         xy=xy,
@@ -55,6 +54,26 @@ def propose(
         rival_score=scores.masked_fill(is_near, -1.0).amax(1),
         mean_score=scores.mean(1),
     )
+
+
+def best_token(
+    tokens: FeatureLevel,
+    size: Size,
+    known: Float[Tensor, "n D E"],
+    expected: Float[Tensor, "n 2"],
+    cost: float | int,
+) -> tuple[Float[Tensor, "n 2"], Float[Tensor, " n"]]:
+    """The best match by DINOv2 alone, and by how much it beats the ``expected`` place.
+
+    It is coarse, but holds when a limb has changed its shape. A place loses as much as it is more like a
+    look-alike than like the query.
+    """
+    grid = grid_of(tokens, *size)
+    maps = token_cosines(known.flatten(0, 1), tokens)[0, :, : grid.rows, : grid.columns]
+    maps = maps.flatten(1).unflatten(0, known.shape[:2])
+    scores = maps[:, 0] - (maps[:, 1:].amax(1) - maps[:, 0]).clamp(min=0) - cost * remoteness(expected, grid)
+    there = (known[:, 0] * directions_at(tokens, expected)).sum(1)
+    return peak(scores, grid), scores.amax(1) - there
 
 
 def with_look_alikes(
@@ -116,10 +135,14 @@ def score_cells(frame: EncodedFrame, queries: Descriptors) -> tuple[Float[Tensor
     scores = mean_cosines(queries.cells[:, 0], crosses)
     if queries.token is None or frame.tokens is None:
         return scores, grid
-    tokens = rearrange(frame.tokens.map, "b c h w -> b (h w) c")
-    maps = ops.dot_products(queries.token[None, :, 0], tokens).unflatten(-1, frame.tokens.map.shape[-2:])
+    maps = token_cosines(queries.token[:, 0], frame.tokens)
     of_tokens = sample(replace(frame.tokens, map=maps), cell_centres(grid, scores.device)[None])[0].T
     return (scores + of_tokens) / 2, grid
+
+
+def token_cosines(directions: Float[Tensor, "n E"], tokens: FeatureLevel) -> Float[Tensor, "1 n h w"]:
+    flat = rearrange(tokens.map, "b c h w -> b (h w) c")
+    return ops.dot_products(directions[None], flat).unflatten(-1, tokens.map.shape[-2:])
 
 
 def crosses_of(frame: EncodedFrame) -> tuple[Float[Tensor, "K P C"], CellGrid]:
@@ -144,6 +167,14 @@ def cross(device: torch.device, angle: float) -> Float[Tensor, "P 2"]:
 def directions_at(level: FeatureLevel, xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B C"]:
     cells = ops.sample_patches(level, xy.reshape(1, -1, 2), 0).float()
     return F.normalize(cells.reshape(*xy.shape[:-1], -1), dim=-1)
+
+
+def peak(scores: Float[Tensor, "n K"], grid: CellGrid) -> Float[Tensor, "n 2"]:
+    return ops.best_cell(PEAK_SHARPNESS * scores[None], grid, PEAK_WINDOW)[0][0]
+
+
+def remoteness(xy: Float[Tensor, "n 2"], grid: CellGrid) -> Float[Tensor, "n K"]:
+    return (distances_to_cells(xy, grid) / SAME_PLACE).log1p()
 
 
 def distances_to_cells(xy: Float[Tensor, "n 2"], grid: CellGrid) -> Float[Tensor, "n K"]:

@@ -20,8 +20,10 @@ class ReturnConfig:
     # The gate's probability above which the point goes on from the second start. At 0.75, a wrong position
     # costs three times as much as a point that stays lost.
     accept_probability: Probability = 0.75
-    # Cosine by which its best match must beat the expected place for a hidden point to be reported there.
-    # It is still looked for where it is expected. None: it is always reported where it is expected.
+    # Cosine by which DINOv2's best match must beat the expected place for a hidden point to be reported
+    # there. It is still looked for where it is expected. None: it is reported where it is expected.
     report_gain: Amount | None = None
     # Frames for which it must have been hidden before that.
     report_after: Count = 3
+    # As ``distance_cost``, for that match. No gate checks it, so a far one must be clearly better.
+    report_distance_cost: Amount = 0.02

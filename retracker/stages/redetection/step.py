@@ -47,7 +47,8 @@ class Candidates(TensorStruct):
     xy: Float[Tensor, "n 2"]
     cues: Float[Tensor, "n cues"]
     is_promising: Bool[Tensor, " n"]  # it gets a second start
-    is_matched: Bool[Tensor, " n"]  # it is reported at ``xy`` while it is hidden
+    match_xy: Float[Tensor, "n 2"]
+    is_matched: Bool[Tensor, " n"]  # it is reported at ``match_xy`` while it is hidden
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -101,7 +102,7 @@ def search_lost(
     outcome = Outcome(
         is_back=never,
         probability=never.float(),
-        match_xy=first.aligned.xy.index_copy(0, lost.slots, lost.xy),
+        match_xy=first.aligned.xy.index_copy(0, lost.slots, lost.match_xy),
         is_matched=never.index_copy(0, lost.slots, lost.is_matched),
     )
     if not lost.is_promising.any():
@@ -138,7 +139,7 @@ def propose(
         of_first = gate.fit(first.prediction, first.aligned)[slots]
         cues = gate.proposal_cues(frame, known, proposal, expected, of_first)
         is_promising = probability(net.screen(cues)) >= config.try_probability
-        is_matched = beats_expected(frame, known, proposal, expected, config)
+        match_xy, is_matched = best_match(frame, known, expected, config)
     return Candidates(
         slots=slots,
         known=known,
@@ -146,6 +147,7 @@ def propose(
         xy=proposal.xy,
         cues=cues,
         is_promising=is_lost[slots] & is_promising,
+        match_xy=match_xy,
         is_matched=is_lost[slots] & is_matched,
     )
 
@@ -235,18 +237,15 @@ def merged(
     )
 
 
-def beats_expected(
-    frame: EncodedFrame,
-    known: Returns,
-    proposal: search.Proposal,
-    expected: Float[Tensor, "n 2"],
-    config: ReturnConfig,
-) -> Bool[Tensor, " n"]:
-    """Which points have long been lost, and look more like their proposal than like their expected place."""
-    if config.report_gain is None:
-        return torch.zeros_like(known.has_query)
-    there = search.cosines(known.descriptors, search.describe(frame, expected[:, None]))[:, 0, 1:].mean(1)
-    return (known.lost_frames >= config.report_after) & (proposal.score - there > config.report_gain)
+def best_match(
+    frame: EncodedFrame, known: Returns, expected: Float[Tensor, "n 2"], config: ReturnConfig
+) -> tuple[Float[Tensor, "n 2"], Bool[Tensor, " n"]]:
+    """Where DINOv2 sees each lost point, and which are reported there rather than where they are expected."""
+    tokens = known.descriptors.token
+    if config.report_gain is None or frame.tokens is None or tokens is None:
+        return expected, torch.zeros_like(known.has_query)
+    xy, gain = search.best_token(frame.tokens, frame.net_size, tokens, expected, config.report_distance_cost)
+    return xy, (known.lost_frames >= config.report_after) & (gain > config.report_gain)
 
 
 def rows_for(mask: Bool[Tensor, " N"], net: ReTracker) -> Int[Tensor, " n"]:
