@@ -81,7 +81,7 @@ setup(
         ],
         # The programs that exchange labels with ReTracker, for scripts/test.sh --all.
         "test-labels": [
-            "movement>=0.15",
+            "movement>=0.17",
             # On Linux on Arm, their Qt has no wheel for the C library of Debian 12.
             "napari[pyside6]>=0.6.6; sys_platform != 'linux' or platform_machine == 'x86_64'",
             "napari-deeplabcut>=0.4; sys_platform != 'linux' or platform_machine == 'x86_64'",

@@ -351,5 +351,5 @@ def test_movement_opens_several_animals_as_several(tmp_path, kind):
     path = tmp_path / f"cam{TRACK_FORMATS[kind].ending}"
     result_of(labels).save(path)
     poses = (load.from_sleap_file if kind == "slp" else load.from_dlc_file)(path)
-    assert poses["individuals"].values.tolist() == ["Zo\u00eb", "Al"]
-    assert poses["position"].sel(individuals="Al", keypoints="tail").values.tolist() == [[2, 0], [2, 1]]
+    assert poses["individual"].values.tolist() == ["Zo\u00eb", "Al"]
+    assert poses["position"].sel(individual="Al", keypoint="tail").values.tolist() == [[2, 0], [2, 1]]
