@@ -190,7 +190,7 @@ def test_clean_tracks_give_the_figures_of_movement(seed, tmp_path):
     corners = [(90, 90), (200, 90), (200, 200), (90, 200)]
     xarray = pytest.importorskip("xarray")
     with xarray.set_options(use_numbagg=False, use_bottleneck=True):  # numbagg takes long to compile
-        centre = poses.position.mean("keypoints") + 0.5  # DeepLabCut's origin is the centre of a pixel
+        centre = poses.position.mean("keypoint") + 0.5  # DeepLabCut's origin is the centre of a pixel
         is_inside = roi.PolygonOfInterest(corners).contains_point(centre).values.ravel()
         expected = {
             "distance_px": kinematics.compute_path_length(centre).item(),
