@@ -9,7 +9,9 @@ ckpt: dino
 model:
   image_size: 448 # beside DINOv2, more pixels cost the CNN little
   tracking:
-    returns: {report_gain: 0.05} # a hidden point is reported at its best match
+    returns:
+      report_gain: 0.05 # a hidden point is reported at its best match
+      try_probability: 0.05 # beside DINOv2, a second start takes little time
   backbone:
     dino:
       _target_: retracker.models.backbones.dino_join.DinoJoin
