@@ -11,8 +11,8 @@ badja:
   columns: [tracker, "delta_seg: % near the joint", "delta_3px: % within 3 pixels"]
   rows:
     - ["`tiny`", 59.6, 19.4]
-    - ["`dino`", 69.3, 21.4]
-    - ["`small`", 64.2, 21.2]
+    - ["`dino`", 71.2, 20.9]
+    - ["`small`", 70.9, 21.2]
     - [Lucas-Kanade, 42.4, 7.2]
     - ["CoTracker (2023), on the original data", 64.6, 17.6]
 
@@ -24,9 +24,20 @@ davis:
   columns: [tracker, AJ on the other 20, AJ on the ten, delta_avg on the ten, OA on the ten]
   rows:
     - ["`tiny`", 68.2, 72.7, 83.1, 90.1]
-    - ["`dino`", 70.0, 74.4, 83.8, 92.6]
-    - ["`small`", 69.4, 73.3, 83.2, 92.4]
+    - ["`dino`", 70.0, 74.4, 83.6, 92.6]
+    - ["`small`", 69.4, 73.4, 83.8, 93.2]
     - [Lucas-Kanade, "", 57.6, 70.0, 76.9]
+
+returns:
+  method: >-
+    the command of davis on the ten videos, with gap=GAP tracking.cuts.enabled=false, and for the columns without the stage
+    with tracking.returns.enabled=false; one run each
+  machine: one core of an AMD EPYC
+  columns: [right / wrong, "`tiny`", without re-detection, "`dino`", without re-detection]
+  rows:
+    - [covered, 47.1 / 0.7, 37.9 / 0.8, 50.7 / 1.5, 44.1 / 1.5]
+    - [shifted, 32.1 / 3.9, 0.0 / 5.2, 37.9 / 5.6, 8.2 / 4.9]
+    - ["absent: wrong", 2.4, 2.4, 1.1, 1.1]
 
 models:
   method: >-
@@ -46,10 +57,10 @@ eight:
   machine: x86 CPU
   columns: [right / wrong, Lucas-Kanade, "`tiny`", "`dino`", "`small`", "`tiny`, a keyframe every 50 frames"]
   rows:
-    - [animals, 35 / 24, 84.7 / 3.6, 85.7 / 3.9, 74.4 / 9.7, 99.5 / 0.2]
-    - [look-alikes, 48 / 29, 83.8 / 8.0, 87.5 / 9.0, 78.6 / 18.3, 96.8 / 0.8]
-    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 59.4 / 4.9, 81.7 / 3.5]
-    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.3, 0.0]
+    - [animals, 35 / 24, 84.7 / 3.6, 85.7 / 3.9, 74.5 / 9.6, 99.5 / 0.2]
+    - [look-alikes, 48 / 29, 83.8 / 8.0, 87.5 / 9.0, 78.8 / 18.0, 96.8 / 0.8]
+    - [small and fast, 3 / 75, 59.6 / 6.4, 57.7 / 7.9, 60.1 / 4.9, 81.7 / 3.5]
+    - [wrong with a confidence above 0.9, "", 0.0, 0.0, 6.1, 0.0]
     - [corrections needed per 100 positions, 5.8, 1.5, 1.6, 1.9, ""]
 
 further:
@@ -60,13 +71,13 @@ further:
   columns: [right / wrong, videos, "`tiny`", "`dino`", Lucas-Kanade]
   rows:
     - [animals, 2, 78.5 / 0.0, 98.0 / 0.0, 42.4 / 8.7]
-    - [limbs, 4, 31.6 / 12.7, 40.8 / 15.4, 22.1 / 50.0]
+    - [limbs, 4, 31.6 / 12.7, 40.9 / 14.1, 22.1 / 50.0]
     - [long videos, 1, 59.6 / 13.7, 53.8 / 20.5, 17.6 / 52.5]
     - [look-alikes, 2, 70.6 / 18.6, 77.3 / 13.4, 42.7 / 17.3]
     - [small and fast, 2, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
     - [tissue and materials, 1, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
-    - [mean of the videos, 12, 64.1 / 8.9, 71.5 / 9.1, 39.7 / 32.5]
-    - [mean of these kinds, "", 72.1 / 7.9, 77.5 / 8.2, 45.8 / 28.5]
+    - [mean of the videos, 12, 64.1 / 8.9, 71.5 / 8.6, 39.7 / 32.5]
+    - [mean of these kinds, "", 72.1 / 7.9, 77.5 / 8.0, 45.8 / 28.5]
 
 dogman:
   method: >-
