@@ -8,7 +8,7 @@ y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
-from typing import Any, Self
+from typing import Any
 
 import torch
 from jaxtyping import Bool, Float, Int, UInt8
@@ -22,7 +22,7 @@ SURE_PIXELS = 8.0  # in that raster: ``confidence`` is the probability of being 
 class TensorStruct:
     """A frozen record of tensors, and of such records."""
 
-    def map(self, fn: Callable[..., Tensor], *others: Self) -> Self:
+    def map[S: TensorStruct](self: S, fn: Callable[..., Tensor], *others: S) -> S:
         """Apply ``fn`` to every tensor inside, together with its counterparts in ``others``."""
         mapped = {}
         for field in fields(self):
@@ -41,15 +41,15 @@ class TensorStruct:
         TensorStruct.map(self, collect)
         return found
 
-    def to(self, device: torch.device | str) -> Self:
+    def to[S: TensorStruct](self: S, device: torch.device | str) -> S:
         # Only CUDA orders an unfinished copy before all that reads it, and keeps its source alive.
         non_blocking = str(device).startswith("cuda")
         return self.map(lambda x: x.to(device, non_blocking=non_blocking))
 
-    def pin_memory(self) -> Self:
+    def pin_memory[S: TensorStruct](self: S) -> S:
         return self.map(Tensor.pin_memory)
 
-    def detach(self) -> Self:
+    def detach[S: TensorStruct](self: S) -> S:
         return self.map(Tensor.detach)
 
 
@@ -67,7 +67,7 @@ def _map_value(fn: Callable[..., Tensor], value: Any, *counterparts: Any) -> Any
     return value
 
 
-def where[S: "TensorStruct"](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
+def where[S: TensorStruct](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
     """Choose, point by point, between two records of N points (each tensor starts with ``*B N``)."""
 
     def choose(a: Tensor, b: Tensor) -> Tensor:
@@ -76,7 +76,7 @@ def where[S: "TensorStruct"](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
     return yes.map(choose, no)
 
 
-def chunk[S: "TensorStruct"](struct: S, number: int) -> list[S]:
+def chunk[S: TensorStruct](struct: S, number: int) -> list[S]:
     """Cut every tensor along its first axis into ``number`` equal parts: a record of each."""
     parts = [x.chunk(number) for x in struct.tensors()]
 
@@ -87,7 +87,7 @@ def chunk[S: "TensorStruct"](struct: S, number: int) -> list[S]:
     return [part(index) for index in range(number)]
 
 
-def stack[S: "TensorStruct"](samples: Sequence[S]) -> S:
+def stack[S: TensorStruct](samples: Sequence[S]) -> S:
     """Collate samples of equal shapes: every tensor gains a leading batch axis, every name a tuple."""
 
     def gather(values: list) -> object:

@@ -5,7 +5,7 @@ use fills the tensor first, so that edited code sees the same numbers as in trai
 """
 
 from collections.abc import Callable
-from typing import Any, Self
+from typing import Any
 
 import numpy as np
 import torch
@@ -28,7 +28,9 @@ class DeferredMap(Tensor):
     filled: bool
 
     @classmethod
-    def of_shape(cls, height: int, width: int, channels: int, **recipe: Any) -> Self:
+    def of_shape[Map: DeferredMap](
+        cls: type[Map], height: int, width: int, channels: int, **recipe: Any
+    ) -> Map:
         """An unfilled map with the attributes of its ``recipe``."""
         cells = np.empty((height, width, channels), np.float32)
         ordinary = map_of(cells)
