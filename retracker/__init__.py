@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
     from retracker.stages.config import TrackingConfig
-    from retracker.study.table.rules import Rest, Trial
-    from retracker.study.table.setup_files import read_setup, save_setup
-    from retracker.study.table.setups import Setup
+    from retracker.study.setup.rules import Rest, Trial
+    from retracker.study.setup.setup_files import read_setup, save_setup
+    from retracker.study.setup.setups import Setup
+    from retracker.study.setup.zones import Circle, Polygon
     from retracker.study.table.study_table import Summary, summarise
-    from retracker.study.table.zones import Circle, Polygon
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
@@ -89,7 +89,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 _HOMES = MappingProxyType(
     {
         "Axes": "retracker.media.units",
-        "Circle": "retracker.study.table.zones",
+        "Circle": "retracker.study.setup.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
@@ -100,18 +100,18 @@ _HOMES = MappingProxyType(
         "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
-        "Polygon": "retracker.study.table.zones",
+        "Polygon": "retracker.study.setup.zones",
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
-        "Rest": "retracker.study.table.rules",
+        "Rest": "retracker.study.setup.rules",
         "Scale": "retracker.media.units",
-        "Setup": "retracker.study.table.setups",
+        "Setup": "retracker.study.setup.setups",
         "Stills": "retracker.media.stills",
         "StoredVideo": "retracker.media.labels.records",
         "Summary": "retracker.study.table.study_table",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",
-        "Trial": "retracker.study.table.rules",
+        "Trial": "retracker.study.setup.rules",
         "check": "retracker.tracking.video",
         "correct": "retracker.tracking.video",
         "doubtful_stretches": "retracker.results.review",
@@ -123,9 +123,9 @@ _HOMES = MappingProxyType(
         "propose": "retracker.detection.proposals",
         "read_detector": "retracker.detection.detector",
         "read_labels": "retracker.media.labels.reading",
-        "read_setup": "retracker.study.table.setup_files",
+        "read_setup": "retracker.study.setup.setup_files",
         "read_tracks": "retracker.results",
-        "save_setup": "retracker.study.table.setup_files",
+        "save_setup": "retracker.study.setup.setup_files",
         "summarise": "retracker.study.table.study_table",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,7 @@ LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEI
 GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
 LAZY = {"retracker", "retracker.__main__"}  # they import the others only on demand
 FORWARDS = {"retracker.media.track_files": "retracker.results"}  # on demand, for ``read_tracks`` alone
+STUDY = ("errors", "setup", "results", "project", "batch", "table")  # each imports only from those before it
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -108,6 +110,25 @@ def imports_between(folder, other):
         names = (*imported(source), *imported_by_string(source))
         pairs += [(path.name, name) for name in names if f"{name}.".startswith(f"retracker.{other}.")]
     return pairs
+
+
+@pytest.mark.parametrize(("lower", "higher"), list(combinations(STUDY[1:], 2)))
+def test_the_folders_of_the_study_import_one_way(lower, higher):
+    assert imports_between(f"study/{lower}", f"study.{higher}") == []
+
+
+def test_every_part_of_the_study_has_its_place_in_that_order():
+    parts = {
+        path.relative_to(PACKAGE / "study").with_suffix("").parts[0] for path in PACKAGE.glob("study/**/*.py")
+    }
+    assert parts == {"__init__", *STUDY}
+
+
+def test_the_study_knows_no_http():
+    names = (
+        name for path in PACKAGE.glob("study/**/*.py") for name in imported(path.read_text(encoding="utf-8"))
+    )
+    assert [name for name in names if name.startswith(("http", "starlette"))] == []
 
 
 def test_the_app_imports_no_command():

@@ -7,7 +7,7 @@ import pytest
 
 import retracker
 from retracker.__main__ import main
-from retracker.study.videos.inputs import Video, videos_named
+from retracker.study.results.inputs import Video, videos_named
 
 README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 

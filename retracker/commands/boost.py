@@ -18,7 +18,7 @@ from retracker.media.image import read_image
 from retracker.media.keypoint_files import read_features, write_features
 from retracker.models.backbones.xfeat import XFeatKeypoints
 from retracker.models.descriptor import FeatureBooster, boost
-from retracker.study.videos.output_names import note_inputs, unused_stem
+from retracker.study.results.output_names import note_inputs, unused_stem
 from retracker.types import LocalFeatures
 
 NO_BOOSTER = (

@@ -25,7 +25,7 @@ from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
 from retracker.shell import say
 from retracker.study.batch.tables import POSITION, parse_points, read_queries
-from retracker.study.videos.output_names import note_inputs, unused_stem
+from retracker.study.results.output_names import note_inputs, unused_stem
 from retracker.tracking.checks import check_probability
 from retracker.visualize.drawing import to_array, to_image
 

@@ -18,10 +18,10 @@ from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.measuring import axes_of, explain_x_axis, given_options, measured, scale_of
 from retracker.study.project.saved_study import study_at, update_result
-from retracker.study.table.setup_files import read_setup
-from retracker.study.table.setups import Setup, overridden
+from retracker.study.results.output_names import note_inputs, unused_stem
+from retracker.study.setup.setup_files import read_setup
+from retracker.study.setup.setups import Setup, overridden
 from retracker.study.table.study_table import summarise
-from retracker.study.videos.output_names import note_inputs, unused_stem
 
 OF_A_FILE = ("angle", "distance", "fixed", "wrong", "plot", "plot_points", "fit", "fit_frames")
 OF_A_FOLDER = ("setup", "part", "min_confidence", "bin", "positions", "visits")

@@ -13,7 +13,7 @@ from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE
 from retracker.shell import say
-from retracker.study.videos.inputs import is_live, videos_named
+from retracker.study.results.inputs import is_live, videos_named
 
 
 def run(args: Namespace) -> None:

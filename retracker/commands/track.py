@@ -17,11 +17,11 @@ from retracker.shell import say
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.study.batch import detecting, measuring, studies
-from retracker.study.batch.corrected_videos import corrected_videos
+from retracker.study.batch.corrections import corrected_videos
 from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
-from retracker.study.videos.inputs import Video, is_live, videos_named
+from retracker.study.results.inputs import Video, is_live, videos_named
 from retracker.tracking.checks import check_probability, check_tracker
 
 

@@ -15,7 +15,7 @@ from retracker.options import USE_A_POINT
 from retracker.results import read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of
-from retracker.study.videos.output_names import possible_names
+from retracker.study.results.output_names import possible_names
 from retracker.types import VideoTracks
 from retracker.visualize.panels import MatchLines, SideBySide, reference_frame
 from retracker.visualize.spacetime import TURNS

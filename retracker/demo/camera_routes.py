@@ -7,17 +7,17 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
+from retracker.demo.cameras import Cameras, shared_settings
 from retracker.demo.requests import json_body
 from retracker.demo.responses import apply
+from retracker.demo.sessions import Sessions
 from retracker.media.files import sample_of
 from retracker.media.labels.records import listed
-from retracker.study.project.points import UserError, naming
+from retracker.study.errors import UserError, naming
 from retracker.study.project.session import Session
-from retracker.study.project.sessions import Sessions
-from retracker.study.table.cameras import Cameras, shared_settings
-from retracker.study.table.placements import Placement
-from retracker.study.table.setup_files import setup_text
-from retracker.study.table.video_setups import VideoSetup
+from retracker.study.project.video_setups import VideoSetup
+from retracker.study.setup.placements import Placement
+from retracker.study.setup.setup_files import setup_text
 
 
 class CameraRoutes:

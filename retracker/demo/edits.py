@@ -3,11 +3,12 @@
 from collections.abc import Callable
 
 from retracker.demo.requests import Json, integer, positions
+from retracker.study.errors import UserError
+from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.labelling import HIDDEN, Answer, exchange, label
-from retracker.study.project.points import UserError, checked_name
+from retracker.study.project.points import checked_name
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
-from retracker.study.review.answers import approve, approve_touch, hide
 
 Edit = Callable[[Session, Json], None]  # is given the request's body and the parameters of its path
 

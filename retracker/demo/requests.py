@@ -4,21 +4,23 @@ import json
 import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from starlette.convertors import IntegerConvertor, register_url_convertor
 from starlette.requests import Request
 
-from retracker.study.project.files import display_name
-from retracker.study.project.points import UserError
-from retracker.study.table.curves import FitChoice
+from retracker.demo.curves import FitChoice
+from retracker.demo.uploads import display_name
+from retracker.study.errors import UserError
 
 MAX_JSON_MB = 1
-TOO_LARGE = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
 
 Json = dict[str, Any]
+
+
+class TooLarge(UserError):
+    """A request exceeds the limit of its size."""
 
 
 class Number(IntegerConvertor):
@@ -31,7 +33,7 @@ register_url_convertor("number", Number())
 
 
 async def body_chunks(request: Request, max_mb: int, name: str) -> AsyncIterator[bytes]:
-    too_large = UserError(f"{name}: is larger than {max_mb} MB, which is the limit here", TOO_LARGE)
+    too_large = TooLarge(f"{name}: is larger than {max_mb} MB, which is the limit here")
     length, declared = 0, request.headers.get("content-length", "")
     if declared.isdigit() and int(declared) > max_mb * 2**20:
         raise too_large

@@ -10,13 +10,19 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 
-from retracker.demo.requests import Json
-from retracker.study.project.files import (
-    colours_of,
-    file_stem,
-)
-from retracker.study.project.points import UserError, packed_track
+from retracker.demo.downloads import colours_of
+from retracker.demo.requests import Json, TooLarge
+from retracker.demo.uploads import file_stem
+from retracker.study.errors import Conflict, MissingVideo, NotFound, UserError
+from retracker.study.project.points import packed_track
 from retracker.study.project.session import Session
+
+STATUSES = {
+    NotFound: HTTPStatus.NOT_FOUND,
+    Conflict: HTTPStatus.CONFLICT,
+    MissingVideo: HTTPStatus.FAILED_DEPENDENCY,
+    TooLarge: HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+}
 
 
 def apply(session: Session, edit: Callable[[], None], **more: str) -> Response:
@@ -63,7 +69,7 @@ def send_and_delete(path: Path, session: Session, ending: str, headers: dict | N
 
 async def error_response(_: Request, error: Exception) -> Response:
     if isinstance(error, UserError):
-        return JSONResponse({"error": str(error)}, error.status)
+        return JSONResponse({"error": str(error)}, STATUSES.get(type(error), HTTPStatus.BAD_REQUEST))
     if isinstance(error, HTTPException):
         return JSONResponse({"error": error.detail}, error.status_code)
     message = f"the server failed ({type(error).__name__}); its terminal says more"

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from secrets import token_hex
 from socket import socket
@@ -26,9 +25,22 @@ from starlette.staticfiles import StaticFiles
 from torch import nn
 
 from retracker import host
+from retracker.demo.archives import write_archive
+from retracker.demo.autosave import Autosave, claimed
+from retracker.demo.batches import Batches
 from retracker.demo.camera_routes import CameraRoutes
+from retracker.demo.cameras import Cameras
+from retracker.demo.curves import curves_json, fit_json
+from retracker.demo.deeplabcut_project import write_deeplabcut_project
+from retracker.demo.downloads import FORMATS, measure_points, write_download, write_plot
 from retracker.demo.edits import EDITS, Edit, set_labels
+from retracker.demo.folders import (
+    new_home,
+    open_folder,
+    source_of,
+)
 from retracker.demo.middleware import OriginCheck, SaveFirst
+from retracker.demo.opened_points import remark_on_names, remark_on_video
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
 from retracker.demo.responses import (
     apply,
@@ -39,7 +51,9 @@ from retracker.demo.responses import (
     send_archive,
 )
 from retracker.demo.summary import SummaryRoutes
+from retracker.demo.uploads import MAX_STEM, file_stem, with_suffix
 from retracker.demo.worker import Worker
+from retracker.demo.workspace import Workspace
 from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
@@ -49,42 +63,20 @@ from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS, pro
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
-from retracker.study.batch.background import Study
-from retracker.study.project.archives import write_archive
-from retracker.study.project.autosave import Autosave, claimed
-from retracker.study.project.deeplabcut_project import write_deeplabcut_project
-from retracker.study.project.files import (
-    FORMATS,
-    MAX_STEM,
-    file_stem,
-    measure_points,
-    with_suffix,
-    write_download,
-    write_plot,
-)
-from retracker.study.project.folders import (
-    new_home,
-    open_folder,
-    source_of,
-)
-from retracker.study.project.opened_points import remark_on_names, remark_on_video
-from retracker.study.project.points import UserError, naming
-from retracker.study.project.project_file import Project
-from retracker.study.project.saved_study import results_folder
-from retracker.study.project.session import Session
-from retracker.study.project.workspace import Workspace
-from retracker.study.review.tracks import (
+from retracker.study.batch.states import ResultStates
+from retracker.study.errors import NotFound, UserError, naming
+from retracker.study.project.clips import SessionClip, jpeg_of, open_clip
+from retracker.study.project.opened_tracks import (
     is_result,
     open_labels,
     open_tracks,
     read_upload,
     review_json,
 )
-from retracker.study.table.cameras import Cameras
-from retracker.study.table.curves import curves_json, fit_json
-from retracker.study.videos.clips import SessionClip, jpeg_of, open_clip
-from retracker.study.videos.importing import scheme_of
-from retracker.study.videos.states import Results
+from retracker.study.project.project_file import Project
+from retracker.study.project.saved_study import results_folder
+from retracker.study.project.session import Session
+from retracker.study.project.sources import scheme_of
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"
@@ -128,7 +120,7 @@ class Demo:
                 shutdown.callback(self._autosave.close)
                 shutdown.callback(self._workspace.publisher.close)
                 shutdown.callback(self._autosave.save)
-            for part in (self._study, self._worker, self._learner):  # their last work is saved, too
+            for part in (self._batches, self._worker, self._learner):  # their last work is saved, too
                 shutdown.callback(part.close)
             with shutdown:
                 if applies:
@@ -159,11 +151,11 @@ class Demo:
         out = results_folder(self.project or home / PROJECT)
         if not (out.exists() or os.access(home, os.W_OK)):
             out = self._folder / out.name
-        results = Results(out, self.ckpt, self.device)
+        results = ResultStates(out, self.ckpt, self.device)
         stack.callback(results.close)
         self._workspace = Workspace(self._folder, self.device, home, results)
         self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
-        self._study = Study(self._workspace)
+        self._batches = Batches(self._workspace)
         self._cameras = Cameras(self._workspace)
         self._worker = Worker(self.net, self.image_size)
 
@@ -307,13 +299,13 @@ class Demo:
 
     def _apply_first_detector(self) -> None:
         if self._is_study:
-            self._study.track_unfinished()
+            self._batches.track_unfinished()
         elif self._first is not None:
-            self._study.track([self._sessions[self._first]])
+            self._batches.track([self._sessions[self._first]])
 
     def overview(self, _: Request, **more: int) -> Response:
         autosave = self._autosave and self._autosave.to_json()
-        about = self._workspace.to_json() | self._study.to_json() | {"is_study": self._is_study}
+        about = self._workspace.to_json() | self._batches.to_json() | {"is_study": self._is_study}
         return JSONResponse(about | more | {"autosave": autosave})
 
     async def set_scheme(self, request: Request) -> Response:
@@ -342,7 +334,7 @@ class Demo:
         """Track all videos, or ``only`` one, with the command's batch."""
         only = request.query_params.get("only")
         sessions = [self._sessions[only]] if only else list(self._sessions)
-        return self.overview(request, num_started=self._study.track(sessions))
+        return self.overview(request, num_started=self._batches.track(sessions))
 
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"
@@ -350,7 +342,7 @@ class Demo:
         return send_archive(path, "deeplabcut_project.zip", remarks)
 
     def cancel_all(self, request: Request) -> Response:
-        self._study.cancel()
+        self._batches.cancel()
         for session in self._sessions.by_key.values():
             if session.job.active:
                 session.job.cancel()
@@ -455,12 +447,12 @@ class Demo:
 
     def report_picture(self, _: Request) -> Response:
         if self._learner.picture is None:
-            raise UserError("only a detector that was learnt here has a picture", HTTPStatus.NOT_FOUND)
+            raise NotFound("only a detector that was learnt here has a picture")
         return FileResponse(self._learner.picture)
 
     def sheet_of_labels(self, _: Request) -> Response:
         if (overview := self._learner.overview) is None:
-            raise UserError("the labels are drawn when learning begins", HTTPStatus.NOT_FOUND)
+            raise NotFound("the labels are drawn when learning begins")
         return FileResponse(overview.sheet)
 
     def motion(self, request: Request) -> Response:

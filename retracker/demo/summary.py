@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable, Iterator
-from http import HTTPStatus
 from math import isnan
 from secrets import token_urlsafe
 from typing import NamedTuple
@@ -14,26 +13,26 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from retracker.demo.requests import Json, json_body, query_numbers
+from retracker.demo.workspace import Workspace
 from retracker.media.files import fingerprint
 from retracker.media.labels.records import listed
 from retracker.media.track_files import frame_numbers
 from retracker.media.video import read_frames
-from retracker.study.project.points import UserError, naming
+from retracker.study.errors import NotFound, UserError, naming
 from retracker.study.project.session import Session
-from retracker.study.project.workspace import Workspace
-from retracker.study.review.corrections import waiting_points
+from retracker.study.project.spreading import waiting_points
+from retracker.study.setup.placer import Placer
+from retracker.study.setup.setups import Setup
+from retracker.study.setup.zones import zone_json
 from retracker.study.table.animal_paths import AnimalPath
-from retracker.study.table.placer import Placer
 from retracker.study.table.recordings import Recording
-from retracker.study.table.setups import Setup
 from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
 from retracker.study.table.study_videos import StudyVideo
 from retracker.study.table.table_setups import PlacedSetup, TableSetups
-from retracker.study.table.zones import zone_json
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path
-MAX_LEAPS = 100  # of a video, that the page leads to
+MAX_JUMPS = 100  # of a video, that the page leads to
 
 
 class Known(NamedTuple):
@@ -117,7 +116,7 @@ class SummaryRoutes:
         known = self._known.get(key)
         if known is None or known.inputs != inputs:
             measured, recording, followed = table.measure(video.name, video, placed)
-            drawing = _drawing(recording, followed) | {"leaps": measured.oddities.leaps[:MAX_LEAPS]}
+            drawing = _drawing(recording, followed) | {"jumps": measured.oddities.jumps[:MAX_JUMPS]}
             known = self._known[key] = Known(inputs, measured, drawing)
         return known
 
@@ -143,7 +142,7 @@ class SummaryRoutes:
     def _table(self, request: Request) -> Summary:
         summary = self._latest.get(request.path_params["key"])
         if summary is None:
-            raise UserError("this table has been replaced: open it again", HTTPStatus.NOT_FOUND)
+            raise NotFound("this table has been replaced: open it again")
         return summary
 
     def arena(self, request: Request) -> Response:

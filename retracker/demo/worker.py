@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
-from http import HTTPStatus
 from operator import attrgetter
 from threading import Event
 from typing import Any
@@ -19,18 +18,11 @@ from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
 from retracker.stages.dino.step import between_looks
+from retracker.study.errors import Conflict, UserError, naming
 from retracker.study.project.job import Job
-from retracker.study.project.points import (
-    NO_ENTRIES,
-    TRACK,
-    TRACK_FIELDS,
-    Segment,
-    UserError,
-    entries_of,
-    naming,
-)
+from retracker.study.project.points import NO_ENTRIES, TRACK, TRACK_FIELDS, Segment, entries_of
 from retracker.study.project.session import Session
-from retracker.study.review.corrections import spread_next, waiting_points
+from retracker.study.project.spreading import spread_next, waiting_points
 from retracker.tracking.driver import Activity, Driver, Step
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
@@ -59,12 +51,12 @@ class Worker:
         """
         with session.lock:
             if session.job.active:
-                raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
+                raise Conflict("these points are being tracked already")
             segments = session.open_segments(backward=backward)
             span = session.work.span
             spreads = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
             if not (segments or spreads):
-                raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
+                raise Conflict("there is nothing to track: all points are known")
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
             session.was_tracked = True
             session.touch(segment.key for segment in segments)

@@ -18,7 +18,7 @@ from retracker.types import Tracks, VideoTracks
 
 TOUCHING = 0.25  # body lengths between the nearest points of two animals
 PAUSE = 10  # frames within one touch in which the two may be apart, or one be covered
-LEAP = 4  # times as far from its own last place as from that of another animal
+JUMP = 4  # times as far from its own last place as from that of another animal
 MAX_MEASURED = 200  # poses, for the length of a body
 
 
@@ -128,7 +128,7 @@ def touches(
                 yield Touch(int(own[0]), int(own[-1]), int(own[apart[own, other].argmin()]), other, animal)
 
 
-def leaps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
+def jumps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
     """Two animals that jump onto each other's places, and the frame of the video in which they do."""
     individuals, columns = animal_columns(result)
     animals, frames = visible_animals(result, columns), frame_numbers(result)
@@ -136,5 +136,5 @@ def leaps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
     steps = abs(centres[1:] - centres[:-1])
     for animal, other in combinations(range(len(individuals)), 2):
         crosswise = abs(centres[1:, [animal, other]] - centres[:-1, [other, animal]])
-        for row in np.flatnonzero((LEAP * crosswise < steps[:, [animal, other]]).all(1)).tolist():
+        for row in np.flatnonzero((JUMP * crosswise < steps[:, [animal, other]]).all(1)).tolist():
             yield individuals[animal], individuals[other], frames[row + 1]

@@ -1,4 +1,5 @@
-"""A study: videos with their results, the project with its labels and edits, the review, and the table.
+"""A study: a camera's setup, the videos' results, the project, the batch, and the table.
 
-The commands and the browser app both work through this package, which knows neither.
+These five folders import only from those that are named before them. The commands and the browser app both
+work through this package, which knows neither.
 """

@@ -8,8 +8,9 @@ import pytest
 from retracker import correct, read_labels, read_tracks, track
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.shell import say
+from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import write_project
-from retracker.study.project.session import Session, open_clip
+from retracker.study.project.session import Session
 
 HEADINGS = "scorer,,,me,me,me,me\nbodyparts,,,nose,nose,tail,tail\ncoords,,,x,y,x,y\n"
 

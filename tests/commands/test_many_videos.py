@@ -14,7 +14,7 @@ import torch
 from retracker import TrackResult, host, read_tracks
 from retracker.media.sources import WHOLE
 from retracker.study.batch import jobs, many_videos
-from retracker.study.videos.inputs import Video
+from retracker.study.results.inputs import Video
 
 LINE = "track videos --points 0,20,55 --end 2 --save npz"
 forks = pytest.mark.skipif(sys.platform != "linux", reason="other systems import torch anew in each job")

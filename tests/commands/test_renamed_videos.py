@@ -15,7 +15,7 @@ from retracker import host, summarise
 from retracker.media.files import lock_file, write_npz
 from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.video import read_video, write_video
-from retracker.study.videos.following import follow_videos, planned_names
+from retracker.study.results.following import follow_videos, planned_names
 
 TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"
 FRAMES = {"a.mp4": 4, "b.mp4": 6}  # by their durations, the rows tell which video they are of
@@ -135,7 +135,7 @@ def test_tracking_gives_all_formats_the_present_names_without_tracking_again(run
 @pytest.mark.parametrize("hashed_bytes", [0, 2**26], ids=["large", "small"])
 def test_a_video_that_is_renamed_twice_stays_done(run, capsys, monkeypatch, hashed_bytes):
     monkeypatch.setattr("retracker.media.files.HASHED_BYTES", hashed_bytes)
-    monkeypatch.setattr("retracker.study.videos.result_folder.HASHED_BYTES", hashed_bytes)
+    monkeypatch.setattr("retracker.study.results.result_folder.HASHED_BYTES", hashed_bytes)
     run(TRACK)
     for steps in (["a.mp4 x/m.mp4", "b.mp4 y/m.mp4"], ["x control", "y treated"]):
         rename(*steps)

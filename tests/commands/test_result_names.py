@@ -9,7 +9,7 @@ import pytest
 import tifffile
 
 from retracker.results import read_tracks
-from retracker.study.videos.output_names import output_names
+from retracker.study.results.output_names import output_names
 
 QUICK = "--grid 1 --end 2"
 

@@ -9,19 +9,20 @@ import pytest
 import torch
 
 import retracker
+from retracker.demo.curves import curves_json
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
 from retracker.detection.spreading import REACH
 from retracker.media.video import read_video, write_video
 from retracker.results import TrackResult
 from retracker.results.review import doubtful_mask
-from retracker.study.project.files import result_of
-from retracker.study.project.session import Session, open_clip
-from retracker.study.review import corrections
-from retracker.study.review.answers import approve, approve_touch, hide
-from retracker.study.review.corrections import spread_next
-from retracker.study.review.questions import open_questions
-from retracker.study.review.tracks import open_tracks
-from retracker.study.table.curves import curves_json
+from retracker.study.project import spreading
+from retracker.study.project.answers import approve, approve_touch, hide
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import open_tracks
+from retracker.study.project.questions import open_questions
+from retracker.study.project.session import Session
+from retracker.study.project.session_results import result_of
+from retracker.study.project.spreading import spread_next
 
 T = 40
 PLACES = [[30.0, 30.0], [30.0, 60.0], [90.0, 30.0], [90.0, 60.0]]
@@ -280,8 +281,8 @@ def test_a_label_amid_hidden_frames_brings_its_neighbours_back(opened, result, t
 
 
 def test_a_correction_that_is_undone_while_it_spreads_leaves_no_trace(astray, result, tracker, monkeypatch):
-    spread = corrections.spread
-    monkeypatch.setattr(corrections, "spread", lambda *given: astray.revert("undo") or spread(*given))
+    spread = spreading.spread
+    monkeypatch.setattr(spreading, "spread", lambda *given: astray.revert("undo") or spread(*given))
     spread_next(astray, tracker)
     assert torch.equal(tracks_of(astray).tracks, result.tracks)
 

@@ -19,14 +19,15 @@ from packed_points import unpacked
 
 import retracker
 from retracker import learning
+from retracker.demo.learner import Learner, labels_of
 from retracker.detection.earlier import with_points_of
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
+from retracker.study.project.clips import open_clip
 from retracker.study.project.detector import columns_by_animal, named_by_labels, sorted_marks
-from retracker.study.project.learner import Learner, labels_of
 from retracker.study.project.points import TRACK, Anchor, Point
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Session, open_clip
+from retracker.study.project.session import Session
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
 from beetles import PARTS, QUICK, render, walk, write_video

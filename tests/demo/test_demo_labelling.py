@@ -17,17 +17,17 @@ from open_files import held_open
 
 from retracker import TrackResult
 from retracker.__main__ import main
+from retracker.demo.folders import open_folder
+from retracker.demo.suggestions import shares_of, varied_frames
+from retracker.demo.workspace import Workspace
 from retracker.detection.labels.reading import UNREAD_WORK, read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import write_video
-from retracker.study.project.folders import open_folder
-from retracker.study.project.points import UserError
+from retracker.study.errors import UserError
+from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import Project
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import open_clip
-from retracker.study.project.suggestions import shares_of, varied_frames
-from retracker.study.project.workspace import Workspace
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
 from label_projects import deeplabcut, film, sleap_project

@@ -14,10 +14,10 @@ from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
 from retracker.results import TrackResult, read_tracks
 from retracker.study.project import session
-from retracker.study.project.files import result_of
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import open_tracks
 from retracker.study.project.points import TRACK, Anchor, Point
-from retracker.study.project.session import open_clip
-from retracker.study.review.tracks import open_tracks
+from retracker.study.project.session_results import result_of
 
 T = 6  # frames of the clip
 

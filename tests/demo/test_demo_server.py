@@ -15,7 +15,7 @@ from PIL import Image
 
 from retracker.media.video import read_frames, write_video
 from retracker.results import read_tracks
-from retracker.study.project.session import open_clip
+from retracker.study.project.clips import open_clip
 
 ORIGIN = "http://localhost:7860"
 SETTINGS = {"trail": "33", "hidden": False}
@@ -172,7 +172,7 @@ def test_the_page_asks_nothing_of_other_hosts_and_every_response_forbids_it(clie
 
 
 def test_of_too_many_sessions_an_unedited_one_is_closed(client, open_page, clip, work, monkeypatch):
-    monkeypatch.setattr("retracker.study.project.sessions.MAX_SESSIONS", 8)
+    monkeypatch.setattr("retracker.demo.sessions.MAX_VIDEOS", 8)
     edited, oldest, *others = (open_page(clip) for _ in range(8))
     edited.add(0, [1, 2])
     edited.ask("DELETE", "/points")  # which can be undone

@@ -26,7 +26,7 @@ from retracker.__main__ import main
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
-from retracker.study.videos.clips import open_clip
+from retracker.study.project.clips import open_clip
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
 from beetles import PARTS, QUICK, render, walk, write_video
@@ -385,8 +385,8 @@ def test_the_list_opens_only_the_first_video(start, folder, detector, monkeypatc
 
 
 def test_a_video_that_has_left_the_memory_comes_back_as_it_was(start, folder, detector, monkeypatch):
-    monkeypatch.setattr("retracker.study.project.sessions.MAX_LOADED", 1)
-    monkeypatch.setattr("retracker.study.project.sessions.MAX_PASSING", 1)
+    monkeypatch.setattr("retracker.demo.sessions.MAX_LOADED", 1)
+    monkeypatch.setattr("retracker.demo.sessions.MAX_PASSING", 1)
     with start(folder, detector_file=detector) as app:
         app.ask(0, "POST", "/review/hidden", t=3, parts=[[1, 3, 3]])
         app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]])

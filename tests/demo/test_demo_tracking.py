@@ -8,13 +8,14 @@ import pytest
 import torch
 from packed_points import unpacked
 
+from retracker.demo.downloads import FORMATS, write_download
 from retracker.demo.worker import Worker
 from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.results import read_tracks
-from retracker.study.project.files import FORMATS, write_download
+from retracker.study.errors import UserError
+from retracker.study.project.clips import FrameCache, open_clip
 from retracker.study.project.job import Job
-from retracker.study.project.points import UserError
-from retracker.study.project.session import FrameCache, Session, open_clip
+from retracker.study.project.session import Session
 from retracker.tracking.video import correct, track
 
 CLICKS = [[40.5, 30.25], [100.0, 60.0]]

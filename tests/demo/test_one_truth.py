@@ -18,8 +18,8 @@ from test_demo_study import PARTS, start  # noqa: F401 -- a fixture
 import retracker
 from retracker.__main__ import main
 from retracker.media.files import fingerprint
+from retracker.study.results.result_folder import video_fingerprint
 from retracker.study.table.study_videos import study_videos
-from retracker.study.videos.result_folder import video_fingerprint
 
 # ruff: noqa: F811 -- the fixture is an argument, too
 
@@ -103,8 +103,8 @@ def test_looking_at_a_video_leaves_its_file(start, study):
 
 
 def test_measuring_writes_a_large_result_that_a_kill_has_left_behind(start, study, tmp_path, monkeypatch):
-    monkeypatch.setattr("retracker.study.review.publishing.MAX_PROMPT", 0)
-    monkeypatch.setattr("retracker.study.review.publishing.PAUSE_S", None)
+    monkeypatch.setattr("retracker.demo.publishing.MAX_PROMPT", 0)
+    monkeypatch.setattr("retracker.demo.publishing.PAUSE_S", None)
     with start(study) as app:
         edit(app, *EDITS)
         killed = copytree(study, tmp_path / "killed")
@@ -203,7 +203,7 @@ def test_another_site_starts_no_export(client):
 
 def test_a_large_video_is_known_again_in_a_copy_of_its_study(study, tmp_path, monkeypatch):
     monkeypatch.setattr("retracker.media.files.HASHED_BYTES", 0)
-    monkeypatch.setattr("retracker.study.videos.result_folder.HASHED_BYTES", 0)
+    monkeypatch.setattr("retracker.study.results.result_folder.HASHED_BYTES", 0)
     first = video_fingerprint(study / "tracks", "../edited.mp4", [study / "edited.mp4"])
     assert first == fingerprint([study / "edited.mp4"])  # which the records of 0.6.0 hold
     copy = copytree(study, tmp_path / "copy")
@@ -240,6 +240,8 @@ def test_a_file_that_cannot_get_its_edits_is_measured_with_a_warning(study, tmp_
 
 
 def test_the_table_names_tracks_that_are_not_those_of_the_present_detector(start, study, monkeypatch):
-    monkeypatch.setattr("retracker.study.videos.states.Results.run_of", lambda *_: "another detector's run")
+    monkeypatch.setattr(
+        "retracker.study.batch.states.ResultStates.run_of", lambda *_: "another detector's run"
+    )
     with start(study) as app:
         assert "untouched.mp4 are outdated" in app.client.post("/api/workspace/summary", json={}).text

@@ -10,7 +10,7 @@ from test_one_truth import NAMES, arrays, result, shown, study  # noqa: F401
 
 import retracker
 from retracker.__main__ import main
-from retracker.study.videos.states import WEIGHTS
+from retracker.study.batch.states import WEIGHTS
 
 # ruff: noqa: F811 -- the fixtures are arguments, too
 

@@ -13,7 +13,7 @@ from retracker.detection.detector import away
 from retracker.detection.earlier import facing
 from retracker.detection.keyframes import exchanges, identified
 from retracker.detection.settings import KeyframeSettings
-from retracker.study.batch.detecting import print_leaps
+from retracker.study.batch.detecting import print_jumps
 from retracker.visualize.tracks import TrackPainter
 
 # Two animals, 100 px long, side by side: they touch in rows 3 to 5.
@@ -113,7 +113,7 @@ def test_an_unseen_part_on_the_neighbour_prevents_no_exchange():
 @pytest.mark.parametrize("frame", [10, 13])
 def test_the_command_says_where_an_exchange_makes_animals_jump(result, capsys, frame):
     still = replace(result, tracks=result.tracks[[0] * 9], keyframes=torch.tensor([[0.0, 15, 100, 100]]))
-    print_leaps(retracker.exchange(still, "ann", "bob", frame))
+    print_jumps(retracker.exchange(still, "ann", "bob", frame))
     said = capsys.readouterr().out
     assert "ann and bob in frame 13" in said if frame == 13 else not said
 

@@ -12,8 +12,8 @@ from beetles import barely_learnt, render, walk, write_video
 import retracker
 from retracker.__main__ import main
 from retracker.media.labels.formats import sleap
-from retracker.study.batch.corrected_videos import corrected_videos
-from retracker.study.videos.inputs import Video
+from retracker.study.batch.corrections import corrected_videos
+from retracker.study.results.inputs import Video
 
 PICTURES = [render(animals) for animals in walk(6)]
 TRACK = "track videos --out out"

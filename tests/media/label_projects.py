@@ -6,8 +6,9 @@ import torch
 
 from retracker.media.image import write_image
 from retracker.media.video import read_frames, write_video
+from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import write_project
-from retracker.study.project.session import Session, open_clip
+from retracker.study.project.session import Session
 
 HEIGHT, WIDTH, NUM_FRAMES = 48, 64, 6
 

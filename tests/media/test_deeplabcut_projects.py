@@ -12,7 +12,7 @@ from retracker.media.extracted_frames import write_portable_configuration
 from retracker.media.labels.deeplabcut_config import read_configuration, write_configuration
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import NO_VIDEO
-from retracker.study.videos.importing import contents_of
+from retracker.study.project.sources import contents_of
 
 ROWS = {"top": 12, "side": 36}  # in which each camera sees the animal
 TEMPLATE_PARTS = ["bodypart1", "bodypart2", "bodypart3", "objectA"]

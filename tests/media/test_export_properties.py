@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film
 
 from retracker import TrackResult, read_labels, read_tracks
+from retracker.demo.downloads import write_download
+from retracker.demo.workspace import Workspace
 from retracker.media.labels.formats.sleap import ONLY_TRACK
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.reading import read_queries
 from retracker.media.track_formats import TRACK_FORMATS, is_installed
-from retracker.study.project.files import write_download
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import open_tracks
 from retracker.study.project.project_file import Project
-from retracker.study.project.session import open_clip
-from retracker.study.project.workspace import Workspace
-from retracker.study.review.tracks import open_tracks
 
 ANIMALS = ["mouse", "mouse-2", "mouse_left", "big rat", "Zoë", "08", "=1+1", "a, b"]
 PARTS = ["nose", "center", "mouse_center", "mouse", "mouse-2 tail", "left_ear", "ear", "Schnäuzchen", "-5 cm"]

@@ -28,8 +28,9 @@ from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats.deeplabcut import write
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.reading import read_queries
+from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import write_project
-from retracker.study.project.session import Session, open_clip
+from retracker.study.project.session import Session
 
 TABLE = "labeled-data/a/CollectedData_me.csv"
 

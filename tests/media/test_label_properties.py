@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film
 
 from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels, read_tracks
+from retracker.demo.learner import labels_of
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats import deeplabcut, sleap
@@ -29,10 +30,10 @@ from retracker.media.text_tables import escape_formula
 from retracker.media.track_formats import TRACK_FORMATS, is_installed
 from retracker.study.batch import one_video as command
 from retracker.study.batch import points as command_points
-from retracker.study.project.learner import labels_of
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import open_labels, open_tracks, read_upload
 from retracker.study.project.project_file import Project, write_project
-from retracker.study.project.session import Session, open_clip
-from retracker.study.review.tracks import open_labels, open_tracks, read_upload
+from retracker.study.project.session import Session
 
 os.environ.setdefault("QT_QPA_PLATFORM", "offscreen")
 ANIMALS = ["mouse1", "Zoe\u0308", "08", "=1+1", "a, b", '"Al"', "\u9f20", "<b>"]

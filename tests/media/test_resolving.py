@@ -14,11 +14,11 @@ from retracker.media.labels.doubts import Kind, sentences
 from retracker.media.labels.pairings import PAIRINGS, pairing_of, unused_rows
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.labels.resolving import Evidence, Fit, Wanted, resolve, resolve_all
-from retracker.study.batch.corrected_videos import corrected_videos
-from retracker.study.project.session import open_clip
-from retracker.study.review.tracks import read_upload
-from retracker.study.videos.importing import contents_of
-from retracker.study.videos.inputs import Video
+from retracker.study.batch.corrections import corrected_videos
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import read_upload
+from retracker.study.project.sources import contents_of
+from retracker.study.results.inputs import Video
 
 
 @pytest.fixture(autouse=True)

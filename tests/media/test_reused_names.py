@@ -10,8 +10,8 @@ from label_projects import deeplabcut, film, sleap_project
 from retracker.detection.labels.media import REPLACED
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.track_files import write_tracks_npz
-from retracker.study.batch.corrected_videos import corrected_videos
-from retracker.study.videos.inputs import videos_named
+from retracker.study.batch.corrections import corrected_videos
+from retracker.study.results.inputs import videos_named
 from retracker.types import VideoTracks
 
 

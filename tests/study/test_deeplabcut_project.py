@@ -6,15 +6,17 @@ from dataclasses import replace
 import pytest
 import torch
 
+from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.media.image import read_image
 from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import read_frames
-from retracker.study.project.deeplabcut_project import write_deeplabcut_project
+from retracker.study.errors import UserError
+from retracker.study.project.clips import open_clip
 from retracker.study.project.labelling import HIDDEN, label
-from retracker.study.project.points import Anchor, Predicted, UserError
+from retracker.study.project.points import Anchor, Predicted
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Session, open_clip
+from retracker.study.project.session import Session
 
 ONE = Scheme(parts=("nose", "öhr", "08"), edges=(("nose", "öhr"),))
 TWO = replace(ONE, animals=("ann", "bob"), landmarks=("corner",))

@@ -19,7 +19,7 @@ def notes_of(result, setup=ZONED, **choices):
     return " ".join(summarise({"a.mp4": result}, setup, **choices).notes)
 
 
-def with_leap(num_hidden=0):
+def with_jump(num_hidden=0):
     """The walk, which goes on 250 pixels further down from frame 50."""
     return mouse(WALK + 250j * (np.arange(100) >= 50), hidden=np.s_[50 - num_hidden : 50])
 
@@ -51,23 +51,23 @@ def test_rows_that_measure_different_places_are_named():
     assert f"differ in what is measured: {MIDDLE} in a" in summary.notes[0]
 
 
-def test_a_leap_adds_no_distance_and_is_counted():
-    row = row_of(with_leap(num_hidden=10))
+def test_a_jump_adds_no_distance_and_is_counted():
+    row = row_of(with_jump(num_hidden=10))
     assert (row["leaps"], row["distance_px"], row["mean_speed_px_per_s"]) == pytest.approx((1, 4 * 88, 100))
 
 
-def test_a_note_names_the_frame_of_a_leap():
-    assert "leaps in a.mp4 at frame 50." in notes_of(with_leap(num_hidden=10))
+def test_a_note_names_the_frame_of_a_jump():
+    assert "jumps in a.mp4 at frame 50." in notes_of(with_jump(num_hidden=10))
 
 
-def test_a_leap_between_two_labels_is_a_jump_of_the_animal():
-    result = with_leap()
+def test_a_jump_between_two_labels_is_the_animals_own():
+    result = with_jump()
     keyframes = torch.tensor([[0, t, *result.tracks[t, 0]] for t in (49, 50)])
     assert row_of(replace(result, keyframes=keyframes), part="nose")["leaps"] == 0
 
 
 @pytest.mark.parametrize(("fps", "step"), [(25.0, 60), (1.0, 300)], ids=["a sprint", "a dash at a slow rate"])
-def test_fast_motion_is_no_leap(fps, step):
+def test_fast_motion_is_no_jump(fps, step):
     steps = np.zeros(100)
     steps[40 : 50 if fps > 1 else 41] = step
     assert row_of(replace(mouse(100j + steps.cumsum()), fps=fps, times=None))["leaps"] == 0

@@ -16,11 +16,11 @@ import pytest
 from retracker.commands.example import NUM_FRAMES, SEEDS
 from retracker.data.arena.open_field import OpenField
 from retracker.media.video import write_video
-from retracker.study.table import backgrounds, placer
-from retracker.study.table.backgrounds import background_of
-from retracker.study.table.edge_fit import Edges, trusted_placement
-from retracker.study.table.placements import UNMOVED, Placement
-from retracker.study.table.placer import Placer
+from retracker.study.setup import backgrounds, placer
+from retracker.study.setup.backgrounds import background_of
+from retracker.study.setup.edge_fit import Edges, trusted_placement
+from retracker.study.setup.placements import UNMOVED, Placement
+from retracker.study.setup.placer import Placer
 
 WIDTH, HEIGHT = 400, 300
 EXTENT = complex(WIDTH, HEIGHT)

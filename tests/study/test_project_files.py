@@ -11,23 +11,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
+from retracker.demo.downloads import measure_points
 from retracker.media.units import UNITS, Axes
-from retracker.study.project.files import measure_points
+from retracker.study.errors import UserError
+from retracker.study.project.clips import Ruler, open_clip
 from retracker.study.project.labelling import HIDDEN, label
-from retracker.study.project.points import (
-    MAX_NAME,
-    TRACK,
-    Anchor,
-    Kind,
-    Point,
-    Predicted,
-    UserError,
-    checked_name,
-)
+from retracker.study.project.measuring import Measuring
+from retracker.study.project.points import MAX_NAME, TRACK, Anchor, Kind, Point, Predicted, checked_name
 from retracker.study.project.project_file import ABOUT, TRACKS, Project, write_project
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Ruler, Session, Work, open_clip
-from retracker.study.table.measuring import Measuring
+from retracker.study.project.session import Session, Work
 
 NUM_FRAMES, HEIGHT, WIDTH = 6, 96, 128  # of the clip
 

@@ -6,13 +6,13 @@ from random import Random
 import pytest
 
 from retracker.media.files import sample_of
-from retracker.study.videos.contents import KnownVideo, moved_videos
+from retracker.study.results.contents import KnownVideo, moved_videos
 
 
 @pytest.fixture
 def moves(tmp_path, monkeypatch):
     """Both arguments give each file's contents; a capital letter is known only by its size."""
-    monkeypatch.setattr("retracker.study.videos.contents.has_packets_of_one_size", lambda _: False)
+    monkeypatch.setattr("retracker.study.results.contents.has_packets_of_one_size", lambda _: False)
 
     def write(files):
         for name, text in files.items():

@@ -21,8 +21,8 @@ from typing import Any
 
 from retracker import read_detector
 from retracker.media.files import write_text
-from retracker.study.videos.output_names import record_of, stored_name
-from retracker.study.videos.states import Results
+from retracker.study.batch.states import ResultStates
+from retracker.study.results.output_names import record_of, stored_name
 
 RETRACKER = [sys.executable, "-u", "-m", "retracker"]
 NUM_LABELS = 30
@@ -47,7 +47,7 @@ def main(argv: list[str] | None = None) -> int:
 
 def make_study(folder: Path, args: argparse.Namespace, num_videos: int) -> None:
     """Fill a folder with videos, and with the results and records that tracking them would leave."""
-    results = Results(folder / "tracks", "tiny", "auto")
+    results = ResultStates(folder / "tracks", "tiny", "auto")
     results.set_detector(read_detector(args.detector), args.detector.read_bytes())
     record = json.loads(record_of(args.out, args.video.stem).read_bytes())
     original = copyfile(args.video, folder / ".original")

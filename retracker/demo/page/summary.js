@@ -38,7 +38,7 @@ export class Summary {
     this.request = new AbortController();
     const { signal } = this.request;
     this.figures.clear();
-    for (const id of ["summary-table", "summary-paths", "summary-notes", "summary-leaps"]) $(id).replaceChildren();
+    for (const id of ["summary-table", "summary-paths", "summary-notes", "summary-jumps"]) $(id).replaceChildren();
     for (const id of DOWNLOADS) $(id).disabled = true;
     Object.assign($("summary-bar"), { hidden: false, value: 0 });
     $("summary-status").textContent = "Measuring …";
@@ -71,14 +71,14 @@ export class Summary {
       video.session,
       figureOf(video, () => this.open(video.session)),
     );
-    if (video.leaps.length) $("summary-leaps").append(this.leapsOf(video));
+    if (video.jumps.length) $("summary-jumps").append(this.jumpsOf(video));
     const offered = new Set([...$("summary-part").options].map(({ value }) => value));
     $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));
   }
 
-  leapsOf({ session, name, leaps }) {
+  jumpsOf({ session, name, jumps }) {
     const button = (t) => make("button", { press: () => this.open(session, t), title: `Open frame ${t}` }, `${t}`);
-    return make("p", {}, `Leaps in ${name}, at frame`, ...leaps.map(button));
+    return make("p", {}, `Jumps in ${name}, at frame`, ...jumps.map(button));
   }
 
   open(session, t) {

@@ -17,10 +17,10 @@ from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource, Window
 from retracker.media.stills import Stills
 from retracker.results import TrackResult
-from retracker.results.animals import leaps
+from retracker.results.animals import jumps
 from retracker.study.batch import points
 from retracker.study.batch.options import TrackOptions
-from retracker.study.videos.inputs import Video, is_live
+from retracker.study.results.inputs import Video, is_live
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import OtherSizeError
 
@@ -92,11 +92,11 @@ def print_unfamiliar(args: TrackOptions, sentences: Mapping[str, str]) -> None:
     shell.say(f"look at the drawn tracks; if they are wrong, label a few more frames: {shlex.join(words)}")
 
 
-def print_leaps(result: TrackResult) -> None:
+def print_jumps(result: TrackResult) -> None:
     """A keyframe exchanges animals from their last contact on, though it may be meant for the whole video."""
     if result.queries is not None or result.keyframes is None:
         return
-    if places := listed(f"{one} and {other} in frame {frame}" for one, other, frame in leaps(result)):
+    if places := listed(f"{one} and {other} in frame {frame}" for one, other, frame in jumps(result)):
         shell.say(f"animals jump onto each other's places: {places}")
         shell.say("if their names are wrong from the start, add a keyframe in the first frame")
 

@@ -24,7 +24,7 @@ from retracker.media.video import estimate_frames
 from retracker.progress import Measurement, Stage
 from retracker.results import TrackResult
 from retracker.results.saving import save_tracks
-from retracker.study.videos.result_files import Request, earlier_files
+from retracker.study.results.result_files import Request, earlier_files
 from retracker.tracking.passes import format_duration
 
 MEASURED_S = 3.0  # of work, before there is a forecast

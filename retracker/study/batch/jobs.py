@@ -16,7 +16,7 @@ import torch
 from retracker import host, shell
 from retracker.media.sources import Window
 from retracker.shell import Stop
-from retracker.study.videos.inputs import Video, is_live
+from retracker.study.results.inputs import Video, is_live
 from retracker.tracking.memory import FUSED_POSITION_BYTES, free_memory
 
 # What a job takes at its peak, rounded up: the program and some hundred points, the copies of a frame, and

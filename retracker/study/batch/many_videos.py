@@ -19,11 +19,11 @@ from retracker.study.batch.forecast import Forecast, Workload, draw_trial, stage
 from retracker.study.batch.one_video import Outcome, chosen_points, chosen_window, track_video
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.requests import identified, request_of
-from retracker.study.videos.inputs import Video, is_live
-from retracker.study.videos.result_files import (
+from retracker.study.results.inputs import Video, is_live
+from retracker.study.results.result_files import (
     earlier_files,
 )
-from retracker.study.videos.result_folder import note_failure
+from retracker.study.results.result_folder import note_failure
 from retracker.tracking.checks import check_tracker
 
 PROGRAM = "retracker track"

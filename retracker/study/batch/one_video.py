@@ -30,9 +30,9 @@ from retracker.study.batch.live_source import LiveSource
 from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING, TrackOptions
 from retracker.study.batch.points import Names
 from retracker.study.batch.requests import identified, request_of
-from retracker.study.videos.inputs import Video, is_live
-from retracker.study.videos.output_names import HIDDEN
-from retracker.study.videos.result_files import (
+from retracker.study.results.inputs import Video, is_live
+from retracker.study.results.output_names import HIDDEN
+from retracker.study.results.result_files import (
     Contents,
     Request,
     ResultFiles,
@@ -296,7 +296,7 @@ def print_result(args: TrackOptions, source: FrameSource, result: TrackResult, s
         print_rate(args, source, result)
         if not source.is_stills:
             print_cuts(result, source.window)
-            detecting.print_leaps(result)
+            detecting.print_jumps(result)
     if isinstance(source, LiveSource):
         say(source.report())
     contradictions = [] if stop() or result.keyframes is None else contradicting_keyframes(result)

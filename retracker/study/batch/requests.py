@@ -15,13 +15,13 @@ from retracker.media.camera import source_name
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.study.batch import detecting, measuring, writing
-from retracker.study.batch.earlier_corrections import with_earlier_corrections
+from retracker.study.batch.corrections import with_earlier_corrections
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.points import Names
-from retracker.study.videos.inputs import is_live
-from retracker.study.videos.output_names import owner_of, place_of, stored_name
-from retracker.study.videos.result_files import INDEX, Request, files_named, names_hash
-from retracker.study.videos.result_folder import video_fingerprint
+from retracker.study.results.inputs import is_live
+from retracker.study.results.output_names import owner_of, place_of, stored_name
+from retracker.study.results.result_files import INDEX, Request, files_named, names_hash
+from retracker.study.results.result_folder import video_fingerprint
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.snapshot import digest, digest_of_tensors, snapshot_digest

@@ -13,11 +13,11 @@ from retracker.results import TrackResult, read_tracks
 from retracker.shell import say
 from retracker.study.batch import detecting
 from retracker.study.batch.options import TrackOptions
+from retracker.study.project.reviewed import restore_record
 from retracker.study.project.saved_study import SavedStudy, study_at
-from retracker.study.review.reviewed import restore_record
-from retracker.study.videos.following import planned_names
-from retracker.study.videos.result_files import Contents, ResultFiles, files_named
-from retracker.study.videos.result_folder import Result
+from retracker.study.results.following import planned_names
+from retracker.study.results.result_files import Contents, ResultFiles, files_named
+from retracker.study.results.result_folder import Result
 from retracker.types import VideoTracks
 
 

@@ -18,9 +18,9 @@ from retracker.results.saving import save_tracks
 from retracker.results.tracked_frames import Progress, silently
 from retracker.shell import FAILURES, Stop, say
 from retracker.study.batch import measuring, studies
-from retracker.study.batch.earlier_corrections import name_lacking_corrections
+from retracker.study.batch.corrections import name_lacking_corrections
 from retracker.study.batch.options import TrackOptions
-from retracker.study.videos.result_files import INDEX, Contents, ResultFiles, names_hash
+from retracker.study.results.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.types import VideoTracks
 
 

@@ -1,1 +1,1 @@
-"""What people have done to the videos of a study, and how it is saved. Start with ``session.py``."""
+"""Labels, edits and the answers of the review, and how they are saved. Start with ``session.py``."""

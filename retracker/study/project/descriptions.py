@@ -13,7 +13,9 @@ from retracker.media.labels.formats.project import (
     roles_of,
 )
 from retracker.results.review import APPROVED, DISMISSED
+from retracker.study.project.clips import Ruler, SessionClip
 from retracker.study.project.detector import Exchange
+from retracker.study.project.measuring import Measuring
 from retracker.study.project.points import (
     TRACK,
     Anchor,
@@ -22,9 +24,7 @@ from retracker.study.project.points import (
     Predicted,
     checked_name,
 )
-from retracker.study.project.session import Session, SessionClip, Work
-from retracker.study.table.measuring import Measuring
-from retracker.study.videos.clips import Ruler
+from retracker.study.project.session import Session, Work
 
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 # What parsing malformed content may raise.

@@ -5,7 +5,8 @@ from threading import Event
 from time import monotonic
 from typing import Any
 
-from retracker.study.project.points import UserError, track_json
+from retracker.study.errors import UserError
+from retracker.study.project.points import track_json
 
 POLL_TIMEOUT_S = 5.0  # a page polls more often; in a hidden tab once a second
 MAX_SENT_FRAMES = 200  # in one response

@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from http import HTTPStatus
 from unicodedata import normalize
 
 import numpy as np
 
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.study.errors import Conflict, NotFound
 from retracker.study.project.detector import Exchange
-from retracker.study.project.points import TRACK, Anchor, Kind, Point, UserError
+from retracker.study.project.points import TRACK, Anchor, Kind, Point
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session, Work
 
@@ -31,7 +31,7 @@ def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer
     session.clip.check_frame(t)
     roles = {name: role for role, name in scheme.points.items()}
     if unknown := answers.keys() - roles.keys():
-        raise UserError(f"{min(unknown)} is not among the points that are labelled", HTTPStatus.NOT_FOUND)
+        raise NotFound(f"{min(unknown)} is not among the points that are labelled")
     points = points_of(session.work, scheme)
     missing = [name for name, role in roles.items() if role not in points]
     session.check_room(missing)
@@ -75,14 +75,14 @@ def exchange(session: Session, keys: Sequence[int], t: int) -> None:
     session.clip.check_frame(t)
     animals = {session.point(key).individual for key in keys} - {None, "", NO_ANIMAL}
     if len(animals) != 2:
-        raise UserError("expected points of two animals", HTTPStatus.CONFLICT)
+        raise Conflict("expected points of two animals")
     first, second = (
         {point.part: point for point in session.points.values() if point.individual == animal}
         for animal in animals
     )
     pairs = [(point, second[part]) for part, point in first.items() if part in second]
     if any(point.kind is not Kind.DETECTED for pair in pairs for point in pair):
-        raise UserError("only animals that a detector has found can be exchanged", HTTPStatus.CONFLICT)
+        raise Conflict("only animals that a detector has found can be exchanged")
     pairs += [(other, one) for one, other in pairs]
     frames = range(t, session.clip.num_frames)
     session.edit(

@@ -1,13 +1,10 @@
-"""A point with its query, corrections and track; and the error for an edit that is refused."""
+"""A point with its query, corrections and track."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from http import HTTPStatus
 from math import dist, nan
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import cv2
@@ -18,6 +15,7 @@ from retracker.detection.spreading import REACH
 from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
 from retracker.results.review import APPROVED, SURE_FRAMES, UNSURE
+from retracker.study.errors import UserError
 from retracker.tracking.keyframes import plan_correction
 from retracker.types import Tracks
 
@@ -31,27 +29,6 @@ TRACK = np.dtype(
     [("tracks", "f4", 2), ("visible", bool), ("confidence", "f4"), ("known", bool), ("stale", bool)]
 )
 NO_ENTRIES = np.zeros(0, TRACK)
-
-
-class UserError(ValueError):
-    """A refused request. Its message goes to the browser, and must not contain paths of the server."""
-
-    def __init__(self, message: str, status: int = HTTPStatus.BAD_REQUEST) -> None:
-        super().__init__(message)
-        self.status = status
-
-
-@contextmanager
-def naming(path: Path, name: str) -> Iterator[None]:
-    """Turn errors of a file into UserError, with its display name in place of its path."""
-    try:
-        yield
-    except UserError:
-        raise
-    except (ValueError, OSError) as error:
-        text = " ".join(str(error).split()).replace(str(path), name)
-        readable = isinstance(error, ValueError | FileNotFoundError) and str(path.parent) not in text
-        raise UserError(text if readable else f"{name}: cannot be used ({type(error).__name__})") from error
 
 
 class Kind(StrEnum):

@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import asdict, replace
 from functools import lru_cache
-from http import HTTPStatus
 from io import BytesIO
 from itertools import chain
 from operator import index
@@ -30,20 +29,13 @@ from retracker.media.labels.formats.project import (
     videos_of,
 )
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.study.errors import Conflict, MissingVideo, UserError
+from retracker.study.project.clips import ListedVideo, SessionClip
 from retracker.study.project.descriptions import UNREADABLE, describe, work_of
-from retracker.study.project.points import (
-    MAX_NAME,
-    TRACK,
-    TRACK_FIELDS,
-    Kind,
-    Point,
-    UserError,
-    checked_name,
-)
+from retracker.study.project.measuring import Measuring
+from retracker.study.project.points import MAX_NAME, TRACK, TRACK_FIELDS, Kind, Point, checked_name
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Session, SessionClip, Work
-from retracker.study.table.measuring import Measuring
-from retracker.study.videos.clips import ListedVideo
+from retracker.study.project.session import Session, Work
 
 FORMAT = "retracker project"
 SHARED_VERSION = 4  # the first with several videos, a scheme or a detector
@@ -221,7 +213,7 @@ class Project:
     def extract_video(self, folder: Path, open_videos: Iterable[Path]) -> Path:
         """The video in ``folder``, out of the project or else copied from one of ``open_videos``.
 
-        Raises UserError (Failed Dependency) if it is in neither.
+        Raises MissingVideo if it is in neither.
         """
         with self._reading() as archive:
             inside = video_member(archive, self._prefix)
@@ -235,7 +227,7 @@ class Project:
                 return Path(copyfile(path, folder / VIDEO))
         which = f"{self.video_name} ({megabytes:.1f} MB)"
         message = f"{self.name}: was saved without its video. Open {which}, too"
-        raise UserError(message, HTTPStatus.FAILED_DEPENDENCY)
+        raise MissingVideo(message)
 
     def extract_detector(self, folder: Path) -> Path:
         with self._reading() as archive:
@@ -248,7 +240,7 @@ class Project:
         work, remark = self.work_on(session.clip)
         with session.lock:
             if session.edited:
-                raise UserError("there are points already: open the project by itself", HTTPStatus.CONFLICT)
+                raise Conflict("there are points already: open the project by itself")
             session.restore(work, self.settings)
         session.suggested = frozenset(t for t in self.suggested if 0 <= t < session.clip.num_frames)
         return remark
@@ -265,7 +257,7 @@ class Project:
             expected = f"{self.video_name} with {width} x {height} px and {num_frames} frames"
             got = f"{clip.size[1]} x {clip.size[0]} px and {clip.num_frames}"
             message = f"{clip.name}: {self.name} belongs to {expected}; this has {got}"
-            raise UserError(message, HTTPStatus.CONFLICT)
+            raise Conflict(message)
         with self._reading() as archive:
             work = work_of(self.about, clip, self._tracks(archive, clip))
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"

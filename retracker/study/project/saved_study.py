@@ -12,21 +12,21 @@ from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import folded, sample_of
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import PROJECT, SUFFIX
+from retracker.study.errors import UserError
+from retracker.study.project.adopting import adopt, present_names
+from retracker.study.project.clips import ListedVideo
 from retracker.study.project.descriptions import UNREADABLE, About, edits_hash
-from retracker.study.project.points import UserError
+from retracker.study.project.listing import UNUSED, KeyframeRows, WorkDone, work_done
 from retracker.study.project.project_file import Project
+from retracker.study.project.reviewed import ResultWriter, is_behind
 from retracker.study.project.session import Session
+from retracker.study.project.sources import contents_of
 from retracker.study.project.store import SHARED, Store
-from retracker.study.review.adopting import adopt, present_names
-from retracker.study.review.reviewed import ResultWriter, is_behind
-from retracker.study.videos.clips import ListedVideo
-from retracker.study.videos.contents import KnownVideo, moved_videos
-from retracker.study.videos.following import ENDING, moved_results
-from retracker.study.videos.importing import contents_of
-from retracker.study.videos.listing import UNUSED, KeyframeRows, Summary, summary_of
-from retracker.study.videos.output_names import output_names, owner_of
-from retracker.study.videos.result_files import files_named
-from retracker.study.videos.result_folder import Result, ResultFolder, Stamp, stamp_of
+from retracker.study.results.contents import KnownVideo, moved_videos
+from retracker.study.results.following import ENDING, moved_results
+from retracker.study.results.output_names import output_names, owner_of
+from retracker.study.results.result_files import files_named
+from retracker.study.results.result_folder import Result, ResultFolder, Stamp, stamp_of
 
 TRACKS = "tracks"
 
@@ -129,10 +129,10 @@ class SavedStudy:
                     about |= {video: copy.about(video) for video in lacking}
         return about
 
-    def summary(self, video: Path, about: About | None) -> Summary:
+    def work_done(self, video: Path, about: About | None) -> WorkDone:
         """Tell what people have done to a video, as far as that can be read."""
         with suppress(UserError):
-            return summary_of(self._session(video, about), self._writer.scheme, ()) if about else UNUSED
+            return work_done(self._session(video, about), self._writer.scheme, ()) if about else UNUSED
         return UNUSED
 
     def is_behind(self, video: Path, result: Result | None) -> bool:
@@ -145,7 +145,7 @@ class SavedStudy:
             return ()
         scheme = self._writer.scheme
         names, _ = present_names(detector.names, detector.points, scheme, self._writer.renamed)
-        return summary_of(self._session(video, self.about(video)), scheme, tuple(names)).keyframes
+        return work_done(self._session(video, self.about(video)), scheme, tuple(names)).keyframes
 
     def update(self, video: Path, name: str) -> str:
         """Write a video's result if it lacks edits, and return a remark. Raises ValueError if that fails."""

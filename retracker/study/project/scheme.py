@@ -9,7 +9,8 @@ from unicodedata import normalize
 from retracker.media.labels.formats.project import named_roles
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, listed
-from retracker.study.project.points import UserError, checked_name
+from retracker.study.errors import UserError
+from retracker.study.project.points import checked_name
 
 MAX_POINTS = 2000
 

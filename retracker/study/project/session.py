@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from http import HTTPStatus
 from itertools import count, islice, pairwise, zip_longest
 from pathlib import Path
 from threading import RLock
@@ -15,18 +14,13 @@ from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
 from retracker.media.video import iterate_timed
+from retracker.study.errors import Conflict, NotFound, UserError
+from retracker.study.project.clips import FrameCache, ListedVideo, Ruler, SessionClip, open_clip
 from retracker.study.project.detector import Exchange
 from retracker.study.project.job import Job
+from retracker.study.project.measuring import Measuring
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
-from retracker.study.project.points import (
-    Anchor,
-    Kind,
-    Point,
-    Segment,
-    UserError,
-)
-from retracker.study.table.measuring import Measuring
-from retracker.study.videos.clips import FrameCache, ListedVideo, Ruler, SessionClip, open_clip
+from retracker.study.project.points import Anchor, Kind, Point, Segment
 from retracker.tracking.queries import grid_points
 
 MAX_UNDO = 100
@@ -301,13 +295,13 @@ class Session:
     def release(self, key: int) -> None:
         """Let a fixed point be tracked from where it was placed."""
         if (point := self.point(key)).kind is not Kind.FIXED:
-            raise UserError(f"point {key} is not fixed", HTTPStatus.CONFLICT)
+            raise Conflict(f"point {key} is not fixed")
         self.edit(points=self.points | {key: point.restarted(Kind.TRACKED, point.anchors)})
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
         if self._keys_by_name().get(normalize("NFC", name), key) != key:
-            raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
+            raise Conflict(f"there is already a point {name}")
         point = self.point(key)
         individual, part = meaning_of(name, self.points.values())
         self.edit(points=self.points | {key: replace(point, name=name, individual=individual, part=part)})
@@ -337,7 +331,7 @@ class Session:
         """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
         self.check_idle()
         if not self.history[direction]:
-            raise UserError(f"there is nothing to {direction}", HTTPStatus.CONFLICT)
+            raise Conflict(f"there is nothing to {direction}")
         work = self.history[direction].pop()
         self.history["redo" if direction == "undo" else "undo"].append(self.work)
         points = {key: point.with_track_of(self.points.get(key)) for key, point in work.points.items()}
@@ -408,12 +402,12 @@ class Session:
 
     def point(self, key: int) -> Point:
         if key not in self.points:
-            raise UserError(f"there is no point {key}", HTTPStatus.NOT_FOUND)
+            raise NotFound(f"there is no point {key}")
         return self.points[key]
 
     def check_idle(self) -> None:
         if self.job.active:
-            raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
+            raise Conflict("points cannot be changed while tracking: cancel first")
 
 
 def _hue_of(key: int) -> float:

@@ -12,16 +12,17 @@ import numpy as np
 from retracker import host
 from retracker.media.files import open_npz, replacing, sample_of
 from retracker.media.video import probe
+from retracker.study.errors import UserError, naming
+from retracker.study.project.clips import SessionClip
 from retracker.study.project.descriptions import UNREADABLE, About, answers_of, describe, work_of
 from retracker.study.project.labelling import follow_scheme
-from retracker.study.project.points import TRACK, Kind, UserError, naming
+from retracker.study.project.points import TRACK, Kind
 from retracker.study.project.project_file import Project, is_in_place
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
-from retracker.study.table.placements import Camera
-from retracker.study.table.video_setups import VideoSetup
-from retracker.study.videos.clips import SessionClip
-from retracker.study.videos.output_names import HIDDEN
+from retracker.study.project.video_setups import VideoSetup
+from retracker.study.results.output_names import HIDDEN
+from retracker.study.setup.placements import Camera
 
 SHARED = ("format", "version", "settings", "others", "scheme", "detector", "study")  # by a project's videos
 

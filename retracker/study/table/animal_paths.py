@@ -28,10 +28,10 @@ class AnimalPath(NamedTuple):
 
     part: str
     places: paths.Places  # smoothed, and with short gaps bridged
-    runs: paths.Runs  # between longer gaps and leaps
+    runs: paths.Runs  # between longer gaps and jumps
     moves: Float[np.ndarray, " T"]  # pixels, that each frame adds to the distance
-    least_move: float  # pixels
-    is_leap: Bool[np.ndarray, " T"]
+    min_distance: float  # pixels
+    is_jump: Bool[np.ndarray, " T"]
     is_missing: Bool[np.ndarray, " T"]
     doubtful: Float[np.ndarray, " T"]  # the share of the measured parts
 
@@ -58,19 +58,19 @@ def animal_paths(recording: Recording, part: str | None) -> dict[str, AnimalPath
         poses = paths.without_doubtful(places[:, columns], is_doubtful[:, columns], times)
         title, is_used, centre = _measured_place(poses, names, part if part in parts else None, part == MEAN)
         body_px = paths.body_length(places[:, list(parts.values())])
-        is_leap = paths.leaps(centre, times, body_px or _guessed_body_px(recording, centre))
-        is_leap[_confirmed_steps(centre, np.asarray(is_label[:, columns].any(1)))] = False
-        bridged = paths.bridged(centre, times, is_leap)
-        runs = paths.runs_of(bridged, is_leap)
+        is_jump = paths.jumps(centre, times, body_px or _guessed_body_px(recording, centre))
+        is_jump[_confirmed_steps(centre, np.asarray(is_label[:, columns].any(1)))] = False
+        bridged = paths.bridged(centre, times, is_jump)
+        runs = paths.runs_of(bridged, is_jump)
         smoothed = paths.smoothed(bridged, runs, window)
-        least_move = paths.least_move(centre, body_px)
+        min_distance = paths.min_distance(centre, body_px)
         followed[animal] = AnimalPath(
             part=title,
             places=smoothed,
             runs=runs,
-            moves=paths.moves(smoothed, runs, least_move),
-            least_move=least_move,
-            is_leap=is_leap,
+            moves=paths.moves(smoothed, runs, min_distance),
+            min_distance=min_distance,
+            is_jump=is_jump,
             is_missing=~np.isfinite(places[:, columns[is_used]]).any(1),
             doubtful=is_doubtful[:, columns].mean(1),
         )

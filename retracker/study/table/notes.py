@@ -7,12 +7,12 @@ from typing import NamedTuple
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
 from retracker.media.resizing import format_size
-from retracker.study.table.placements import Placing
+from retracker.study.setup.placements import Placing
+from retracker.study.setup.setups import Setup, is_in_pixels
+from retracker.study.setup.zones import Polygon
 from retracker.study.table.recordings import Recording
-from retracker.study.table.setups import Setup, is_in_pixels
 from retracker.study.table.study_videos import StudyVideo
 from retracker.study.table.table_setups import PlacedSetup
-from retracker.study.table.zones import Polygon
 
 MAX_CAUSES = 3
 SHORTER = 0.99  # of a trial; cameras that are set to its length stop a few frames early
@@ -25,18 +25,18 @@ ON_PLACING = {
 DRAGGED = "The setup was moved by hand in {}."
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
-LEAPS = "The path leaps in {}. A leap adds no distance, but the positions on one side of it are likely wrong."
+JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
 
 
 class Oddities(NamedTuple):
     """What is to be said of one video."""
 
     sentences: list[str]  # each with a place for the names of its videos
-    leaps: list[int]  # the frames in which they arrive
+    jumps: list[int]  # the frames in which they arrive
     size: tuple[int, int] | None  # of its frames
 
 
-def oddities_of(video: object, placed: PlacedSetup, recording: Recording, leaps: list[int]) -> Oddities:
+def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps: list[int]) -> Oddities:
     setup = placed.setup
     sentences = [ON_PLACING[placed.placing]] if placed.placing and placed.placing in ON_PLACING else []
     sentences += [DRAGGED] if placed.is_dragged else []
@@ -55,7 +55,7 @@ def oddities_of(video: object, placed: PlacedSetup, recording: Recording, leaps:
         sentences.append(SHORT_TRIAL)
     if any(isinstance(zone, Polygon) and zone.may_cross and zone.sides_cross for zone in setup.zones):
         sentences.append(CROSSING)
-    return Oddities(sentences, leaps, recording.tracks.size)
+    return Oddities(sentences, jumps, recording.tracks.size)
 
 
 class Notes:
@@ -69,7 +69,7 @@ class Notes:
         self._by_setup: dict[object, list[str]] = defaultdict(list)
         self._setups: dict[object, tuple[int, Setup]] = {}  # with their numbers
         self._by_parts: dict[str, list[str]] = defaultdict(list)
-        self._leaps: dict[str, list[int]] = {}
+        self._jumps: dict[str, list[int]] = {}
 
     def leave_out(self, name: str, cause: str) -> None:
         self._by_failure[cause].append(name)
@@ -80,8 +80,8 @@ class Notes:
             self._by_parts[part].append(name)
         for sentence in oddities.sentences:
             self._by_sentence[sentence].append(name)
-        if oddities.leaps:
-            self._leaps[name] = oddities.leaps
+        if oddities.jumps:
+            self._jumps[name] = oddities.jumps
         if oddities.size and self._is_for_one_size:
             self._by_size[oddities.size].append(name)
         self._by_setup[placed.original].append(name)
@@ -97,8 +97,8 @@ class Notes:
             sentence.format(_counted(names), names=listed(names))
             for sentence, names in self._by_sentence.items()
         ]
-        if self._leaps:
-            notes.append(LEAPS.format(_counted([_with_frames(*one) for one in self._leaps.items()])))
+        if self._jumps:
+            notes.append(JUMPS.format(_counted([_with_frames(*one) for one in self._jumps.items()])))
         if len(self._by_parts) > 1:
             parts = listed(f"{part} in {_counted(names)}" for part, names in self._by_parts.items())
             notes.append(f"The rows differ in what is measured: {parts}. Choose a part to compare them.")

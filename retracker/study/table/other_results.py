@@ -9,10 +9,10 @@ from retracker.media.files import open_npz
 from retracker.media.folders import folders_below
 from retracker.media.series import natural_order
 from retracker.study.project.saved_study import study_at
-from retracker.study.videos.following import ENDING, is_earlier, known_video
-from retracker.study.videos.result_files import files_named
-from retracker.study.videos.result_folder import ResultFolder
-from retracker.study.videos.reviewed_files import UNREVIEWED
+from retracker.study.results.following import ENDING, is_earlier, known_video
+from retracker.study.results.result_files import files_named
+from retracker.study.results.result_folder import ResultFolder
+from retracker.study.results.reviewed_files import UNREVIEWED
 
 
 class OtherResults:

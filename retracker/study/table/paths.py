@@ -11,15 +11,15 @@ from retracker.results.animals import centres_of, lengths_of
 
 MAX_GAP_S = 1.0  # a longer gap is not bridged
 # A smaller move is jitter. After smoothing, one pixel of noise seldom reaches so far.
-LEAST_MOVE_PX = 3.0
-LEAST_MOVE_OF_BODY = 0.05  # a detector sees a scaled crop, so its noise grows with the body
+MIN_DISTANCE_PX = 3.0
+MIN_DISTANCE_OF_BODY = 0.05  # a detector sees a scaled crop, so its noise grows with the body
 # Nearly exact tracks keep their small moves. This is over 20 deviations of white noise, as noise may drift.
-LEAST_MOVE_OF_ROUGHNESS = 4
-EXIT_MOVES = 2  # least moves from a zone's border: jitter reaches to both sides of a resting animal
+MIN_DISTANCE_OF_ROUGHNESS = 4
+EXIT_DISTANCES = 2  # minimum distances from a zone's border: jitter reaches to both sides of a resting animal
 LEAST_WHOLE_SHARE = 0.05  # of the frames with an animal must show all the parts that make its centre
 # In body lengths. The first is what a sprint covers in a frame of an ordinary video.
-LEAST_LEAP, SPRINT_PER_S, UNSEEN_WALK_PER_S = 0.5, 15, 2
-LEAP_NEIGHBOURS = 3  # steps on either side, of which one may be a leap, too
+MIN_JUMP, SPRINT_PER_S, UNSEEN_WALK_PER_S = 0.5, 15, 2
+JUMP_NEIGHBOURS = 3  # steps on either side, of which one may be a jump, too
 MAX_SMOOTHED_S = 0.3  # by default; a parabola over a longer time cuts the corners of a running animal
 SPEED_S = 0.2  # over which a speed is compared with that of rest; jitter dominates a shorter time
 MAX_COMPARED = 2000  # poses, from which the ends of a body are found
@@ -98,46 +98,46 @@ def body_length(poses: Poses) -> float:
     return float(np.median(lengths_of(poses)))
 
 
-def least_move(places: Places, body_px: float) -> float:
+def min_distance(places: Places, body_px: float) -> float:
     """Find the distance in pixels below which the moves of this path count as jitter."""
-    usual = max(LEAST_MOVE_PX, LEAST_MOVE_OF_BODY * body_px)
+    usual = max(MIN_DISTANCE_PX, MIN_DISTANCE_OF_BODY * body_px)
     roughness = abs(np.diff(places, 3))  # a smooth motion has hardly any third difference
     if np.isnan(roughness).all():
         return usual
-    return min(usual, LEAST_MOVE_OF_ROUGHNESS * float(np.nanmean(roughness)))
+    return min(usual, MIN_DISTANCE_OF_ROUGHNESS * float(np.nanmean(roughness)))
 
 
-def leaps(places: Places, times: Float[np.ndarray, " T"], body_px: float) -> Bool[np.ndarray, " T"]:
+def jumps(places: Places, times: Float[np.ndarray, " T"], body_px: float) -> Bool[np.ndarray, " T"]:
     """Mark where the path arrives by a step that is far longer than its speed before and after explains."""
-    is_leap = np.zeros(len(places), bool)
+    is_jump = np.zeros(len(places), bool)
     known = np.flatnonzero(np.isfinite(places))
     if len(known) < 3:
-        return is_leap
+        return is_jump
     lengths = abs(np.diff(places[known]))
     seconds = np.diff(times[known])
     gap_s = times[known[1:]] - times[known[:-1] + 1]
-    reach = body_px * (np.maximum(LEAST_LEAP, SPRINT_PER_S * (seconds - gap_s)) + UNSEEN_WALK_PER_S * gap_s)
+    reach = body_px * (np.maximum(MIN_JUMP, SPRINT_PER_S * (seconds - gap_s)) + UNSEEN_WALK_PER_S * gap_s)
     steps = np.flatnonzero((lengths > reach) & (gap_s <= MAX_GAP_S + ROUNDING_S))
 
-    speeds = np.pad(lengths / seconds.clip(min=ROUNDING_S), LEAP_NEIGHBOURS, mode="reflect")
-    neighbours = steps[:, None] + np.arange(LEAP_NEIGHBOURS)
+    speeds = np.pad(lengths / seconds.clip(min=ROUNDING_S), JUMP_NEIGHBOURS, mode="reflect")
+    neighbours = steps[:, None] + np.arange(JUMP_NEIGHBOURS)
     before = np.median(speeds[neighbours], axis=1)
-    after = np.median(speeds[neighbours + LEAP_NEIGHBOURS + 1], axis=1)
-    is_leap[known[steps + 1]] = lengths[steps] > reach[steps] + (before + after) * seconds[steps]
-    return is_leap
+    after = np.median(speeds[neighbours + JUMP_NEIGHBOURS + 1], axis=1)
+    is_jump[known[steps + 1]] = lengths[steps] > reach[steps] + (before + after) * seconds[steps]
+    return is_jump
 
 
 def bridged(
-    places: Places, times: Float[np.ndarray, " T"], is_leap: Bool[np.ndarray, " T"] | None = None
+    places: Places, times: Float[np.ndarray, " T"], is_jump: Bool[np.ndarray, " T"] | None = None
 ) -> Places:
-    """Fill each short gap with a straight line, unless it ends in a leap."""
+    """Fill each short gap with a straight line, unless it ends in a jump."""
     known = np.flatnonzero(np.isfinite(places))
     if len(known) < 2:
         return places
     gap_s = times[known[1:]] - times[known[:-1] + 1]
     is_bridged = gap_s <= MAX_GAP_S + ROUNDING_S
-    if is_leap is not None:
-        is_bridged &= ~is_leap[known[1:]]
+    if is_jump is not None:
+        is_bridged &= ~is_jump[known[1:]]
     rows = known[0] + np.flatnonzero(np.repeat(is_bridged, np.diff(known)))
     filled = places.copy()
     filled[rows] = np.interp(times[rows], times[known], places[known])
@@ -156,17 +156,17 @@ def smoothed(places: Places, runs: Runs, window: int) -> Places:
     return fitted
 
 
-def moves(places: Places, runs: Runs, least: float) -> Float[np.ndarray, " T"]:
+def moves(places: Places, runs: Runs, minimum: float) -> Float[np.ndarray, " T"]:
     """Measure the distance that each frame adds to the path.
 
-    A move counts once it leads ``least`` away from the place that counted last, or where the path ends.
+    A move counts once it leads ``minimum`` away from the place that counted last, or where the path ends.
     """
     lengths = np.zeros(len(places))
     for start, stop in runs:
         counted = complex(places[start])
         for row, place in enumerate(places[start + 1 : stop].tolist(), start):
             length = abs(place - counted)
-            if length >= least or row == stop - 2:
+            if length >= minimum or row == stop - 2:
                 lengths[row] = length
                 counted = place
     return lengths
@@ -187,10 +187,10 @@ def speeds(places: Places, runs: Runs, times: Float[np.ndarray, " T"]) -> Float[
     return measured
 
 
-def runs_of(places: Places, is_leap: Bool[np.ndarray, " T"]) -> Runs:
-    """Find the runs of known places. A leap begins a new one."""
+def runs_of(places: Places, is_jump: Bool[np.ndarray, " T"]) -> Runs:
+    """Find the runs of known places. A jump begins a new one."""
     is_known = np.isfinite(places)
-    is_joined = is_known[:-1] & is_known[1:] & ~is_leap[1:]
+    is_joined = is_known[:-1] & is_known[1:] & ~is_jump[1:]
     starts = np.flatnonzero(is_known & ~np.insert(is_joined, 0, values=False))
     stops = 1 + np.flatnonzero(is_known & ~np.append(is_joined, values=False))
     return np.column_stack([starts, stops]).tolist()
@@ -207,9 +207,9 @@ def lasting(
     return kept
 
 
-def entries(from_zone: Float[np.ndarray, " T"], least: float) -> Bool[np.ndarray, " T"]:
+def entries(from_zone: Float[np.ndarray, " T"], minimum: float) -> Bool[np.ndarray, " T"]:
     """Mark the first frame in a zone, and each return to it after the animal was clearly outside."""
-    rows = np.flatnonzero((from_zone == 0) | (from_zone > EXIT_MOVES * least))
+    rows = np.flatnonzero((from_zone == 0) | (from_zone > EXIT_DISTANCES * minimum))
     is_inside = from_zone[rows] == 0
     is_entry = np.zeros(len(from_zone), bool)
     is_entry[rows] = is_inside & np.diff(is_inside, prepend=False)

@@ -13,9 +13,9 @@ from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
 from retracker.media.units import Scale, point_index, with_times
 from retracker.results.tracked_frames import are_stills
+from retracker.study.setup.rules import Trial
+from retracker.study.setup.setups import Setup
 from retracker.study.table.paths import ROUNDING_S, lasting
-from retracker.study.table.rules import Trial
-from retracker.study.table.setups import Setup
 from retracker.types import VideoTracks
 
 PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun

@@ -15,13 +15,12 @@ from retracker.media.files import replacing
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.progress import progress_bar, with_progress
 from retracker.study.project.points import Kind
+from retracker.study.setup.placer import Placer
+from retracker.study.setup.setups import Setup
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.notes import Notes, Oddities, oddities_of
-from retracker.study.table.placer import Placer
 from retracker.study.table.recordings import Chosen, Recording, recording_of, still_columns
-from retracker.study.table.setups import Setup
-from retracker.study.table.study_videos import StudyVideo, results_in, study_videos
-from retracker.study.table.summary import (
+from retracker.study.table.rows import (
     POSITION_COLUMNS,
     VISIT_COLUMNS,
     Row,
@@ -30,6 +29,7 @@ from retracker.study.table.summary import (
     summary_rows,
     visit_lines,
 )
+from retracker.study.table.study_videos import StudyVideo, results_in, study_videos
 from retracker.study.table.table_setups import PLACING, PlacedSetup, TableSetups
 from retracker.types import VideoTracks
 
@@ -46,7 +46,7 @@ class Summary:
     Attributes:
         rows: A dictionary for each video and animal, and for each bin of time. All have the same keys, and
             a number that is not known is NaN.
-        notes: Sentences on what is left out, and on what is odd about a video, such as leaps of its path.
+        notes: Sentences on what is left out, and on what is odd about a video, such as jumps of its path.
     """
 
     rows: list[Row]
@@ -158,8 +158,8 @@ class StudyTable:
         """Return a video's rows, and what they were measured on. Raises ValueError or OSError."""
         recording = _read(name, video, placed.setup)
         followed = animal_paths(recording, self.part)
-        is_leap = np.any([path.is_leap for path in followed.values()], axis=0)
-        oddities = oddities_of(video, placed, recording, np.compress(is_leap, recording.frames).tolist())
+        is_jump = np.any([path.is_jump for path in followed.values()], axis=0)
+        oddities = oddities_of(video, placed, recording, np.compress(is_jump, recording.frames).tolist())
         rows = list(summary_rows(recording, followed, self.bin_s))
         return Measured(rows, oddities), recording, followed
 

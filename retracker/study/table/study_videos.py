@@ -11,7 +11,10 @@ from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
 from retracker.media.series import natural_order
 from retracker.results import TrackResult, read_tracks
+from retracker.study.batch.states import ResultStates, State
 from retracker.study.project.descriptions import About
+from retracker.study.project.listing import UNUSED, WorkDone
+from retracker.study.project.reviewed import restore_record, were_removed
 from retracker.study.project.saved_study import (
     SavedStudy,
     name_in,
@@ -19,14 +22,11 @@ from retracker.study.project.saved_study import (
     results_folder,
     study_at,
 )
-from retracker.study.review.reviewed import restore_record, were_removed
+from retracker.study.project.sources import contents_of
+from retracker.study.results.analyses import Analysis
+from retracker.study.results.foreign_results import ForeignResults
+from retracker.study.results.result_folder import ResultFolder
 from retracker.study.table.other_results import OtherResults, videos_of
-from retracker.study.videos.analyses import Analysis
-from retracker.study.videos.foreign_results import ForeignResults
-from retracker.study.videos.importing import contents_of
-from retracker.study.videos.listing import UNUSED, Summary
-from retracker.study.videos.result_folder import ResultFolder
-from retracker.study.videos.states import Results, State
 
 
 class StudyVideo(NamedTuple):
@@ -66,7 +66,7 @@ class StudyVideo(NamedTuple):
 
     @staticmethod
     def of(
-        name: str, path: Path, about: About | None, summary: Summary, results: Results, failure: str
+        name: str, path: Path, about: About | None, done: WorkDone, results: ResultStates, failure: str
     ) -> StudyVideo:
         result = results.of(path)
         if failure or result is None or were_removed(about, result):
@@ -74,9 +74,7 @@ class StudyVideo(NamedTuple):
             return StudyVideo(name, path, None, is_finished=False, failure=cause, about=about or {})
         detected = (about or {}).get("detected", 0)
         is_finished = detected == 1 or (result.contents.is_finished if result.contents.run else not detected)
-        is_outdated = (
-            result.video.has_other_contents(path) or results.state_of(path, summary) is not State.DONE
-        )
+        is_outdated = result.video.has_other_contents(path) or results.state_of(path, done) is not State.DONE
         return StudyVideo(name, path, result.path, is_finished, "", about or {}, is_outdated)
 
 
@@ -92,7 +90,7 @@ def study_videos(folder: Path) -> list[StudyVideo]:
         source, listed = study.source, study.videos()
     else:
         source, listed = folder, [] if out == folder else contents_of(folder).videos
-    with closing(Results(out, "tiny", "cpu")) as results:
+    with closing(ResultStates(out, "tiny", "cpu")) as results:
         present = listed or list(videos_below(folder))
         results.find_videos(present)
         if study and study.has_detector:
@@ -159,7 +157,7 @@ def _among_all(videos: list[StudyVideo], names: dict[Path, str], tracked: set[Pa
     return [*listed, *by_place.values()]
 
 
-def _reviewed(names: dict[Path, str], results: Results, study: SavedStudy | None) -> list[StudyVideo]:
+def _reviewed(names: dict[Path, str], results: ResultStates, study: SavedStudy | None) -> list[StudyVideo]:
     failures = {}
     for video in names:
         result = results.of(video)
@@ -177,8 +175,8 @@ def _reviewed(names: dict[Path, str], results: Results, study: SavedStudy | None
     videos = []
     for video, name in names.items():
         about = descriptions.get(video)
-        summary = study.summary(video, about) if study else UNUSED
-        videos.append(StudyVideo.of(name, video, about, summary, results, failures.get(video, "")))
+        done = study.work_done(video, about) if study else UNUSED
+        videos.append(StudyVideo.of(name, video, about, done, results, failures.get(video, "")))
     return videos
 
 

@@ -9,13 +9,13 @@ from typing import NamedTuple
 from retracker.media.files import sample_of
 from retracker.media.folders import is_video
 from retracker.media.video import probe
-from retracker.study.table.placements import UNMOVED, Camera, Placing
-from retracker.study.table.placer import Placer
-from retracker.study.table.setups import Setup, is_in_pixels, left_by, overridden, placed_setup
+from retracker.study.project.video_setups import CameraVideo, VideoSetup, places_of
+from retracker.study.results.following import known_video
+from retracker.study.results.output_names import HIDDEN
+from retracker.study.setup.placements import UNMOVED, Camera, Placing
+from retracker.study.setup.placer import Placer
+from retracker.study.setup.setups import Setup, is_in_pixels, left_by, overridden, placed_setup
 from retracker.study.table.study_videos import StudyVideo
-from retracker.study.table.video_setups import CameraVideo, VideoSetup, places_of
-from retracker.study.videos.following import known_video
-from retracker.study.videos.output_names import HIDDEN
 
 PLACING = Path(HIDDEN, "placing")  # beside the results
 

@@ -1,0 +1,74 @@
+"""Exporting the tracks of all videos as one zip file, with remarks on what differs among them."""
+
+import zipfile
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+from secrets import token_hex
+
+from retracker.demo.downloads import FORMATS
+from retracker.demo.uploads import file_stem
+from retracker.demo.workspace import Workspace
+from retracker.media.track_files import distinct
+from retracker.study.batch.states import State
+from retracker.study.errors import Conflict, UserError
+from retracker.study.project.session import Session
+from retracker.study.project.store import share_detected
+
+NOTES = "NOTES.txt"
+UNTRACKED = "Left out, as they have no tracks"
+UNREADABLE = "Left out, as they cannot be read"
+INCOMPLETE = "Tracked only in part, so their files are named incomplete"
+EXCERPT = "Cut to the frames that you chose with I and O"
+OUTDATED = "Not tracked with the present detector and options"
+
+Remarks = dict[str, list[str]]  # with the names of their videos
+
+
+def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Path]) -> tuple[Path, Remarks]:
+    """Write the download of each video that has tracks into a new file, for the caller to delete."""
+    sessions = list(workspace.sessions)
+    workspace.refresh(sessions)
+    if not any(map(workspace.has_tracks, sessions)):
+        raise Conflict("no video has tracks yet")
+    remarks: Remarks = defaultdict(list)
+    units: Remarks = defaultdict(list)
+    path = workspace.folder / f"{token_hex(8)}.zip"
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+        stems = distinct([file_stem(one.video.name) for one in sessions])
+        for session, stem in zip(sessions, stems, strict=True):
+            if remark := _remark_on(workspace, session):
+                remarks[remark].append(session.video.name)
+            if remark in (UNTRACKED, UNREADABLE):
+                continue
+            file = write(session)
+            if len(session.work.span) < session.clip.num_frames:
+                remarks[EXCERPT].append(session.video.name)
+            ending = "_incomplete" * (remark == INCOMPLETE) + FORMATS[kind].ending
+            archive.write(file, f"{stem}_tracks{ending}")
+            file.unlink()
+            unit = session.clip.scale(session.work.ruler).unit
+            units[f"The units differ; measured in {unit}"].append(session.video.name)
+
+        if kind == "csv" and len(units) > 1:  # the other formats have only pixels
+            remarks |= units
+        if remarks.keys() - {UNTRACKED}:  # what the files themselves do not show
+            paragraphs = ("\n  ".join([f"{remark}:", *names]) for remark, names in remarks.items())
+            archive.writestr(NOTES, "\n\n".join(paragraphs) + "\n")
+    return path, remarks
+
+
+def _remark_on(workspace: Workspace, session: Session) -> str:
+    if not workspace.has_tracks(session):
+        return UNTRACKED
+    try:
+        work = session.work
+    except UserError:
+        return UNREADABLE
+    tracked = [point for point in work.points.values() if point.has_track]
+    if not tracked:
+        return UNREADABLE if session.fault else UNTRACKED
+    if 0 < share_detected(work) < 1 or not any(point.track["known"][work.span[-1]] for point in tracked):
+        return INCOMPLETE
+    state = workspace.state_of(session)
+    return OUTDATED if state in (State.OUTDATED, State.FAILED) else ""

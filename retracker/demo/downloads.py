@@ -1,0 +1,153 @@
+"""Downloads: tracks as tables, for other programs, or drawn."""
+
+from collections import deque
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from secrets import token_hex
+
+import numpy as np
+import torch
+
+from retracker.demo.curves import FitChoice
+from retracker.media.fitting import TIME
+from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.labels.records import Edges
+from retracker.media.resizing import with_square_pixels
+from retracker.media.track_files import write_rrd, write_tracks_csv
+from retracker.media.track_formats import (
+    TRACK_FORMATS,
+    is_installed,
+    only_confident,
+    write_tracks,
+)
+from retracker.media.video_writer import FOR_WATCHING, VideoWriter
+from retracker.results import TrackResult
+from retracker.results.measuring import Measurement, measure
+from retracker.results.review import write_stretches
+from retracker.study.errors import Conflict, NotFound, naming
+from retracker.study.project.clips import SessionClip
+from retracker.study.project.measuring import Measuring
+from retracker.study.project.session import Session, Work
+from retracker.study.project.session_results import result_of, tracked_result
+from retracker.visualize.angles import AnglePainter
+from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
+
+# Downloads, the most common first.
+FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
+MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
+
+
+def write_download(
+    session: Session,
+    kind: str,
+    style: TrackStyle | None = None,
+    *,
+    measured: bool = False,
+    min_confidence: float = MIN_CONFIDENCE,
+    edges: Edges = (),
+) -> Path:
+    """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point.
+
+    A table has measured columns if ``measured`` asks for them, or the user has chosen how to measure.
+    DeepLabCut gets only the visible positions of at least ``min_confidence``.
+    """
+    if kind not in FORMATS:
+        raise NotFound(f"expected one of {', '.join(FORMATS)}, got {kind!r}")
+    if not session.points:
+        raise Conflict("there are no points yet")
+    _decode_times(session)
+    path = session.folder / f"{token_hex(8)}{FORMATS[kind].ending}"
+    with naming(session.clip.path, session.clip.name):
+        with session.lock:
+            clip, work, (result, known) = session.clip, session.work, result_of(session, session.points)
+        result = replace(result, edges=edges)
+        with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
+        if kind == "csv":
+            measured = measured or work.ruler is not None or work.measuring != Measuring()
+            write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
+        elif FORMATS[kind].only_confident:
+            write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
+        elif kind == "review":
+            write_stretches(path, tracked_result(session))
+        elif kind == "rrd":
+            colours = np.array(colours_of(work), np.uint8)
+            write_rrd(path, result, (frame for _, frame in session.decode(work.span)), colours)
+        elif kind == "mp4":
+            write_mp4(path, session, work, with_gaps, style)
+        else:
+            write_tracks(path, result, kind, clip.name, clip.num_bytes)
+    return path
+
+
+def colours_of(work: Work) -> list[Sequence[int]]:
+    """That of each point, or of its animal if there are several."""
+    of_animals = animal_colours([point.individual for point in work.points.values()])
+    return [of_animals.get(point.individual or "") or point.colour for point in work.points.values()]
+
+
+def write_plot(
+    session: Session, quantity: str, keys: Sequence[int], against: str = TIME, fit: FitChoice | None = None
+) -> Path:
+    """A quantity of some points as a PNG in the session's folder, for the caller to delete."""
+    measurement = measure_points(session, keys)
+    if measurement is None:
+        raise Conflict("there are no points yet")
+    path = session.folder / f"{token_hex(8)}.png"
+    with naming(path, "plot"):
+        fits = [fit.of(measurement, quantity, against)] if fit else []
+        measurement.plot(path, [quantity], keys, against=against, fits=fits)
+    return path
+
+
+def write_mp4(
+    path: Path, session: Session, work: Work, result: TrackResult, style: TrackStyle | None
+) -> None:
+    """Draw the tracks in the page's colours; trails break at corrections."""
+    points, span, corrected = work.points.values(), work.span, np.zeros(result.visible.shape, bool)
+    for n, point in enumerate(points):
+        corrected[[anchor.t - span.start for anchor in point.anchors[1:] if anchor.t in span], n] = True
+    painter = TrackPainter(result.tracks, result.visible, style=style)
+    painter.name_points(result.labels, result.individuals, result.edges, result.parts)
+    colours = np.array(colours_of(work), float)
+    painter.scene = replace(painter.scene, colours=colours, jumps=corrected)
+    overlay: TrackPainter | AnglePainter = painter
+    if work.measuring.angles:
+        overlay = AnglePainter(painter, measure_work(result, session.clip, work))
+    with VideoWriter(path, session.clip.fps, encoding=FOR_WATCHING) as writer:
+        for t, frame in session.decode(span):
+            drawn = with_square_pixels(overlay.draw(frame, t - span.start), session.clip.pixel_aspect)
+            writer.write(drawn, session.times[t])
+
+
+def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
+    """The motion of these points, the origin's and the angles', in the chosen frames; None without any."""
+    with session.lock:
+        clip, work = session.clip, session.work
+        wanted = set(keys).union(work.measuring.followed, *work.measuring.angles, *work.measuring.distances)
+        if not (present := [key for key in work.points if key in wanted]):
+            return None
+        result, _ = result_of(session, present)
+    return measure_work(result, clip, work)
+
+
+def measure_work(result: TrackResult, clip: SessionClip, work: Work) -> Measurement:
+    """Measure some of a session's tracks as the user has chosen."""
+    chosen = work.measuring
+    scale = clip.scale(work.ruler)
+    return measure(
+        result,
+        scale,
+        axes=chosen.axes,
+        smoothing=chosen.smoothing,
+        angles=chosen.angles,
+        distances=chosen.distances,
+    )
+
+
+def _decode_times(session: Session) -> None:
+    end = session.work.span.stop
+    if len(session.times) < end and (end <= MAX_DECODED or session.clip.times is None):
+        with suppress(ValueError, OSError):  # then the times of the packets are used
+            deque(session.decode(session.work.span), maxlen=0)

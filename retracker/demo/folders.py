@@ -1,0 +1,203 @@
+"""Opening a folder of videos, or another program's project, with the work that was saved on it."""
+
+import logging
+import os
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from tempfile import mkdtemp
+
+from retracker.demo.autosave import Autosave
+from retracker.demo.cameras import Cameras
+from retracker.demo.importing import import_labels
+from retracker.demo.workspace import Workspace
+from retracker.media.files import spare_of
+from retracker.media.labels.formats.project import project_file
+from retracker.study.errors import UserError
+from retracker.study.project.clips import ListedVideo
+from retracker.study.project.descriptions import UNREADABLE
+from retracker.study.project.project_file import DETECTOR, Project
+from retracker.study.project.reviewed import restore_record
+from retracker.study.project.saved_study import copies_of, name_in, results_folder
+from retracker.study.project.session import Session
+from retracker.study.project.sources import MAX_VIDEOS, contents_of
+from retracker.study.project.store import rename_points
+from retracker.study.project.video_setups import VideoSetup
+from retracker.study.results.following import follow_videos
+
+WITH_CAMERAS = 7  # the first version of projects whose videos share a setup
+
+log = logging.getLogger(__name__)
+
+
+def source_of(project: Path) -> Path | None:
+    """Find the folder or the file of SLEAP that a project was saved for; None if it is whole in itself."""
+    study = Project(project, project.name).study
+    source = project.parent / Path(str(study.get("source"))).name
+    return source if study and project_file(source) == project and source.exists() else None
+
+
+def new_home(parent: Path) -> Path:
+    """Make a folder for work that has none: in ``parent``, or else among the temporary files."""
+    name = f"retracker-{datetime.now():%Y%m%d-%H%M%S}"
+    try:
+        (parent / name).mkdir()
+    except FileExistsError:
+        return Path(mkdtemp(prefix=f"{name}-", dir=parent))
+    except OSError:
+        return Path(mkdtemp(prefix=f"{name}-"))
+    return parent / name
+
+
+def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]]:
+    """Open all videos, with the work that was saved or else with the other program's labels.
+
+    Returns what saves the work, and remarks on what was left out. Raises ValueError if there are no videos or
+    too many, or if the saved work is damaged.
+    """
+    contents = contents_of(source)
+    videos, remarks = contents.videos, list(contents.remarks)
+    if len(videos) > MAX_VIDEOS:
+        advice = "label a folder with some of them, and give the detector to retracker track"
+        raise ValueError(f"{source}: has more than the {MAX_VIDEOS} videos that the app opens; {advice}")
+    saved = project_file(source)
+    sessions = {video: _list(workspace, video, name_in(source, video)) for video in videos}
+
+    _find_results(workspace)
+    workspace.scheme = contents.scheme
+    workspace.learner.set_images(contents.images)
+    is_whole = True
+    if saved.exists():
+        is_whole, on_saved = _open_saved(workspace, saved)
+        remarks += on_saved
+    returned = _restore_from_copies(workspace, saved) if saved.exists() else []
+    if (spare := spare_of(saved)).exists():
+        advice = f"if it is the latest one, end the app and rename it to {saved.name}"
+        remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
+
+    for session in workspace.sessions:
+        restore_record(session.stored, workspace.results.of(session.video.path))
+    if saved.exists() and contents.labelled:
+        _withhold_labels(workspace, saved)
+    remarks += import_labels(source, contents, sessions, workspace.scheme)
+    workspace.refresh(sessions.values())
+    remarks += _load_first(workspace)
+    if not any(one.is_loaded for one in workspace.sessions):
+        raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
+    autosave = Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole)
+    if returned:  # the commands do not read the copies
+        autosave.mark_unsaved()
+    return autosave, remarks
+
+
+def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
+    """Add a video under the end of its path, without reading it."""
+    name = os.fsencode(relative.as_posix()).decode(errors="replace")  # JSON takes only UTF-8
+    path = (
+        video.parents[len(relative.parts) - 1].resolve() / relative
+    )  # a link keeps its name, for its result
+    return workspace.sessions[workspace.add_video(ListedVideo(path, name, video.stat().st_size))]
+
+
+def _find_results(workspace: Workspace) -> None:
+    videos = [one.video.path for one in workspace.sessions]
+    for remark in follow_videos(workspace.results.folder, videos):
+        log.warning("%s", remark)
+    workspace.results.find_videos(videos)
+
+
+def _load_first(workspace: Workspace) -> list[str]:
+    """Load the first video that can be read, for the browser to begin with. Return remarks on the others."""
+    remarks = []
+    for key, session in workspace.sessions.by_key.items():
+        try:
+            workspace.sessions[key].load()
+            break
+        except UserError as error:
+            remarks.append(str(error))
+            if not session.is_used:
+                workspace.sessions.close(key)
+    return remarks
+
+
+def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
+    """Return whether saving would keep all that the file holds, and remarks."""
+    try:
+        project = Project(saved, str(saved))
+        workspace.open_shared(project)
+        missing = _open_study(workspace, project) if project.study else workspace.open_videos(project)[1]
+        if project.version < WITH_CAMERAS:
+            Cameras(workspace).unite_copies()
+    except UNREADABLE as error:
+        cause = error if isinstance(error, UserError) else f"{saved}: is damaged"
+        raise ValueError(f"{cause}; to start without it, move it to another folder") from error
+    remarks = [f"{name} is missing or has changed; its labels return when it does" for name in missing]
+    try:
+        if project.study and project.detector_name:
+            workspace.open_saved_detector(project.detector_name)
+    except (UserError, OSError) as error:
+        remarks.append(f"{error}; the detector belongs in {results_folder(saved) / DETECTOR}")
+    return bool(project.study) and not missing, remarks
+
+
+def _restore_from_copies(workspace: Workspace, saved: Path) -> list[Session]:
+    """Give the videos that were missing or closed their work again, and return them."""
+    used = {one for one in workspace.sessions if one.is_used}
+    for copy in copies_of(saved):
+        with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
+            for video in Project(copy, copy.name).videos():
+                _take_from_copy(workspace, video)
+    returned = [one for one in workspace.sessions if one.is_used and one not in used]
+    Cameras(workspace).catch_up(returned)
+    return returned
+
+
+def _open_study(workspace: Workspace, project: Project) -> list[str]:
+    """Give the videos their descriptions, and return the names of those that are missing."""
+    workspace.renamed = project.renamed
+    names = {one.video.name for one in workspace.sessions}
+    missing = []
+    # Of identical videos, each first gets what was saved under its own name.
+    for video in sorted(project.videos(), key=lambda video: video.about["film"]["name"] not in names):
+        alike = (workspace.sessions[key] for key in workspace.keys_of(video))
+        session = next((one for one in alike if not one.is_used), None) or _list_by_path(workspace, video)
+        if not (video.about["frames"] or video.about["measuring"]):  # it only fills the first video's place
+            continue
+        if session is None:
+            missing.append(video.video_name)
+        else:
+            workspace.store.take(session, video)
+            workspace.work_done(session)  # damage shows here, and not in the list
+    return missing
+
+
+def _withhold_labels(workspace: Workspace, saved: Path) -> None:
+    """Another program's labels go by name, so a video that has got another's name must not import them."""
+    videos = Project(saved, str(saved)).videos()
+    by_name = {one.video.name: one for one in workspace.sessions if not one.is_used}
+    for video in videos:
+        successor = by_name.get(video.about["film"]["name"])
+        if successor and not video.is_of(successor.video.path) and any(workspace.keys_of(video)):
+            with suppress(UserError):  # only a video of which nothing is saved imports labels
+                workspace.store.set_setup(successor, VideoSetup())
+
+
+def _list_by_path(workspace: Workspace, video: Project) -> Session | None:
+    """Add a saved video that lies outside the folder, if it is still there."""
+    path = Path(os.path.normpath(workspace.home / video.about["film"].get("path", "")))
+    return _list(workspace, path, Path(path.name)) if video.is_of(path) else None
+
+
+def _take_from_copy(workspace: Workspace, video: Project) -> None:
+    alike = [one for one in workspace.sessions if one.video.num_bytes == video.num_bytes]
+    if alike and all(one.is_used for one in alike):
+        return  # without hashing any
+    key = next(workspace.keys_of(video), None)
+    session = workspace.sessions[key] if key else _list_by_path(workspace, video)
+    if session is None or session.is_used:
+        return
+    if video.study:
+        workspace.store.take(session, video)
+    else:
+        video.restore(session)
+    rename_points(session, video.scheme, workspace.scheme)

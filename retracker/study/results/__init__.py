@@ -1,0 +1,1 @@
+"""Videos that are known by their contents, and the files of their results, other programs' too."""

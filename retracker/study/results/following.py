@@ -1,0 +1,216 @@
+"""Results follow their videos when these are renamed or moved."""
+
+import os
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import lru_cache
+from pathlib import Path
+
+from retracker.media.files import folded, lock_file, open_npz
+from retracker.media.folders import is_result, videos_in
+from retracker.media.labels.records import listed
+from retracker.shell import say
+from retracker.study.results.contents import KnownVideo, moved_videos
+from retracker.study.results.output_names import (
+    HIDDEN,
+    output_names,
+    owner_of,
+    possible_names,
+    record_of,
+    stored_name,
+)
+from retracker.study.results.result_files import ResultFiles, files_named, only_writer
+
+ENDING = "_tracks.npz"
+ALL_NAMES = "."  # a lock that is no result's
+WAITING = "_renaming"  # ends the name of a result that makes way for another, until it gets its own
+
+
+def names_of_results(out: Path) -> list[str]:
+    """List the results that have an .npz, without the earlier ones that were moved aside."""
+    files = [file for file in out.glob(f"[!.]*{ENDING}") if not is_earlier(file)]
+    return [file.name.removesuffix(ENDING) for file in files]
+
+
+def is_earlier(file: Path) -> bool:
+    """Tell whether a later result has taken this one's name. A video's own name may end like that, too."""
+    name = file.name.rpartition("_tracks")[0]
+    return bool(re.fullmatch(r".+_earlier\d+", name)) and not record_of(file.parent, name).exists()
+
+
+def known_video(file: Path) -> KnownVideo:
+    """Read which video an .npz is of. Its record knows the latest place."""
+    place = owner_of(file.parent, file.name.removesuffix(ENDING)) or ""
+    with suppress(OSError):
+        state = file.stat()
+        version = state.st_ino, state.st_size, state.st_mtime_ns
+        return _stated_video(file.absolute(), version)._replace(place=place)
+    return KnownVideo(place)
+
+
+@lru_cache(maxsize=2**14)  # if a video has moved, the results are listed again before and after renaming
+def _stated_video(file: Path, _version: tuple) -> KnownVideo:
+    with suppress(ValueError), open_npz(file, "tracks") as arrays:
+        return KnownVideo("", int(arrays["video_bytes"]), str(arrays.get("video_sample", "")))
+    return KnownVideo("")
+
+
+def planned_names(
+    videos: Sequence[str], out: Path, others: Iterable[Path] = (), inputs: Collection[Path] = ()
+) -> list[str]:
+    """As ``output_names``, once results have followed these videos, and some others that are not tracked."""
+    files = [*map(Path, videos), *others]
+    if moved := moved_results(out, files):
+        for remark in _follow(out, files, inputs):
+            say(remark)
+        moved = moved_results(out, files)
+    return output_names(videos, out, moved)
+
+
+def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
+    """Find the present video of each result whose own has left its place, by the results' names.
+
+    It is looked for among these videos, and then in the folder that it was in.
+    """
+    files = {name: out / f"{name}{ENDING}" for name in names_of_results(out)}
+    latest_first = sorted(files, key=lambda name: _time_of(files[name]), reverse=True)
+    known = {name: known_video(files[name]) for name in latest_first}
+    candidates = list(videos)
+    for folder in sorted({Path(one.place).parent for one in known.values() if os.path.isabs(one.place)}):
+        with suppress(OSError):
+            candidates += videos_in(folder)
+    return moved_videos(known, candidates)
+
+
+def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> list[str]:
+    """Name the results of moved videos after them, and return remarks on that and on each failure.
+
+    The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
+    ``moved_results`` goes on finding its video.
+    """
+    return _follow(out, videos, inputs) if moved_results(out, videos) else []
+
+
+def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> list[str]:
+    """The jobs of a cluster start together, so each looks at the results again when its turn has come."""
+    try:
+        with only_writer(out, ALL_NAMES):
+            moved = moved_results(out, videos)
+            followers = {name: one for name, one in moved.items() if _may_follow(out, name, one, inputs)}
+            return _rename_all(out, followers, _new_names(out, followers, moved, videos))
+    except OSError as error:
+        return [f"could not rename the results in {out} after their videos ({_cause_of(error)})"]
+
+
+def _step_aside(out: Path, names: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+    """A result whose name another one gets waits under a third, as two may exchange theirs.
+
+    Returns the present name of each result, and the cause of each failure, both by the former names.
+    """
+    wanted = {folded(new) for name, new in names.items() if new != name}
+    present = {name: name for name in names}
+    causes = {}
+    for name in names:
+        if folded(name) not in wanted:
+            continue
+        try:
+            _rename(out, name, name + WAITING)
+            present[name] = name + WAITING
+        except OSError as error:
+            causes[name] = _cause_of(error)
+    return present, causes
+
+
+def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str]) -> list[str]:
+    """Give the results their new names, and return remarks on that."""
+    present, causes = _step_aside(out, names)
+    occupied = set(map(folded, present.values()))
+    changes, kept = [], []
+    for name, video in videos.items():
+        if name in causes:
+            continue
+        new_name = names[name]
+        if new_name != name and folded(new_name) in occupied:
+            causes[name] = f"{new_name}_tracks is in the way"
+            continue
+        try:
+            earlier = _rename(out, present[name], new_name, video)
+        except OSError as error:
+            causes[name] = _cause_of(error)
+            continue
+        changes += [f"{name}_tracks to {new_name}_tracks"] if new_name != name else []
+        kept += [f"; the earlier {new_name}_tracks is kept as {earlier}_tracks"] if earlier else []
+
+    remarks = [f"renamed results after their videos: {listed(changes)}{''.join(kept)}"] if changes else []
+    for name, cause in causes.items():
+        failure = f"{present[name]}_tracks could not follow its video to {videos[name]}"
+        remarks.append(f"{failure} ({cause}); the next run tries again")
+    return remarks
+
+
+def _may_follow(out: Path, name: str, video: Path, inputs: Collection[Path]) -> bool:
+    """A file without a record may be the user's own, unless it is named after the video that it states."""
+    files = files_named(out, name)
+    places = {os.path.realpath(files.path(kind)) for kind in files.existing()}
+    if not places.isdisjoint(map(os.path.realpath, inputs)):
+        return False
+    if "npz" in files.written:
+        return True
+    owner = owner_of(out, name)
+    fitting = [*possible_names(owner), *possible_names(str(video))] if owner else []
+    return name.removesuffix(WAITING) in fitting
+
+
+def _new_names(
+    out: Path, followers: Mapping[str, Path], moved: Mapping[str, Path], videos: Sequence[Path]
+) -> dict[str, str]:
+    """Choose the names that tracking these videos would give, but keep one that still fits."""
+    places = set(map(os.path.realpath, followers.values()))
+    others = {place: video for video in videos if (place := os.path.realpath(video)) not in places}
+    everyone = [*followers.values(), *others.values()]
+    misnamed = {name for name, video in followers.items() if name not in possible_names(str(video))}
+    owners = {name: None if name in misnamed else video for name, video in moved.items()}
+    return dict(zip(followers, output_names(list(map(str, everyone)), out, owners), strict=False))
+
+
+def _rename(out: Path, name: str, new_name: str, video: Path | None = None) -> str:
+    """Give a result another name, and perhaps another video. Raises OSError if it is in use.
+
+    Return the name that files have got which were in the way, if any were.
+    """
+    with ExitStack() as locks:
+        for own in dict.fromkeys(map(folded, (name, new_name))):
+            locks.enter_context(lock_file(out / HIDDEN / f"{own}.lock"))
+            locks.enter_context(only_writer(out, own))
+        owner = str(owner_of(out, name))
+        files, there = files_named(out, name, owner), files_named(out, new_name)
+        files.tracked_as = files.tracked_as or stored_name(out, owner)
+        kinds = _kinds_of(files)
+        # Such as the result of a recording that this video has replaced; not half of an interrupted move.
+        is_in_the_way = new_name != name and not set(kinds).isdisjoint(there.existing())
+        earlier = there.earlier_name() if is_in_the_way else ""
+        if is_in_the_way:
+            there.move_to(earlier, _kinds_of(there))
+        if video is not None:
+            files.restate(video)
+        files_named(out, new_name, str(video or owner)).take_over(files, kinds)
+    return earlier
+
+
+def _kinds_of(files: ResultFiles) -> list[str]:
+    """List the formats that exist under a name, but not a recording such as train_tracks.mp4."""
+    return [kind for kind in files.existing() if kind != "mp4" or is_result(files.path(kind))]
+
+
+def _cause_of(error: OSError) -> str:
+    """Name the file and what is wrong with it, without the error's number."""
+    if isinstance(error, BlockingIOError):
+        return "another job is writing it"
+    return f"{error.filename}: {error.strerror}" if error.filename else error.strerror or str(error)
+
+
+def _time_of(file: Path) -> float:
+    with suppress(OSError):
+        return file.stat().st_mtime
+    return 0

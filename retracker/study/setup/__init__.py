@@ -1,0 +1,1 @@
+"""How videos are measured, and where that lies in each. Start with ``setups.py``."""

@@ -1,0 +1,168 @@
+"""Zones: named polygons and circles in the image."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from math import inf, isfinite
+from typing import Any
+from unicodedata import normalize
+
+import numpy as np
+from jaxtyping import Complex, Float
+
+from retracker.study.setup.placements import Placement
+
+SLACK = 0.03  # of a polygon's radius, by which its sides may overlap
+
+
+@dataclass(frozen=True)
+class Polygon:
+    """A zone with straight sides.
+
+    Attributes:
+        name: What the table calls it.
+        corners: Three or more positions (x, y) in pixels of the video, in their order along the border.
+        may_cross: Whether sides that cross are accepted. They mostly come of corners in the wrong order.
+    """
+
+    name: str
+    corners: Sequence[Sequence[float | int]]
+    may_cross: bool = field(default=False, kw_only=True, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        corners = tuple(_position(corner, self.name) for corner in self.corners)
+        if len(corners) < 3 or np.linalg.matrix_rank(np.diff(corners, axis=0)) < 2:
+            raise ValueError(f"zone {self.name}: expected at least three corners that are not on one line")
+        if not self.may_cross and _sides_cross(corners):
+            raise ValueError(
+                f"zone {self.name}: its sides cross; give the corners in their order along the border"
+            )
+        object.__setattr__(self, "corners", corners)
+
+    @property
+    def sides_cross(self) -> bool:
+        return _sides_cross(self.corners)
+
+    @property
+    def outline(self) -> Sequence[Sequence[float | int]]:
+        return self.corners
+
+    def placed(self, placement: Placement, pixel_aspect: float) -> Polygon:
+        return replace(self, corners=[placement.of_position(xy, pixel_aspect) for xy in self.corners])
+
+    def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
+        """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
+        corners = np.array([complex(x * pixel_aspect, y) for x, y in self.corners])
+        to_border = np.full(len(places), inf)
+        is_inside = np.zeros(len(places), bool)
+        for start, end in zip(corners, np.roll(corners, 1), strict=True):
+            if start == end:
+                continue
+            along = (places - start) / (end - start)  # the side runs from 0 to 1
+            to_border = np.minimum(to_border, abs(along - along.real.clip(0, 1)) * abs(end - start))
+            # From inside, a horizontal ray crosses an odd number of sides.
+            is_level = (start.imag > places.imag) != (end.imag > places.imag)
+            is_inside ^= is_level & ((along.imag > 0) == (end.imag > start.imag))
+        return np.where(is_inside, 0.0, to_border)
+
+
+@dataclass(frozen=True)
+class Circle:
+    """A round zone.
+
+    Attributes:
+        name: What the table calls it.
+        centre: A position (x, y) in pixels of the video.
+        radius: In pixels; if these are not square, in their height.
+    """
+
+    name: str
+    centre: Sequence[float | int]
+    radius: float | int
+
+    def __post_init__(self) -> None:
+        if not (isfinite(self.radius) and self.radius > 0):
+            raise ValueError(f"zone {self.name}: expected a positive radius, got {self.radius}")
+        object.__setattr__(self, "centre", _position(self.centre, self.name))
+
+    @property
+    def outline(self) -> Sequence[Sequence[float | int]]:
+        x, y = self.centre
+        return [(x - self.radius, y), (x, y - self.radius), (x + self.radius, y), (x, y + self.radius)]
+
+    def placed(self, placement: Placement, pixel_aspect: float) -> Circle:
+        return Circle(
+            self.name, placement.of_position(self.centre, pixel_aspect), self.radius * placement.zoom
+        )
+
+    def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
+        """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
+        x, y = self.centre
+        return (abs(places - complex(x * pixel_aspect, y)) - self.radius).clip(min=0)
+
+
+Zone = Polygon | Circle
+
+
+def zone_distances(
+    zones: Iterable[Zone], places: Complex[np.ndarray, " T"], pixel_aspect: float
+) -> dict[str, Float[np.ndarray, " T"]]:
+    """Measure how far places lie outside each zone, which consists of all the shapes of its name."""
+    distances: dict[str, np.ndarray] = {}
+    for zone in zones:
+        distance = zone.distance(places, pixel_aspect)
+        distances[zone.name] = np.minimum(distances.get(zone.name, distance), distance)
+    return distances
+
+
+def zone_json(zone: Zone) -> dict[str, Any]:
+    return {key: value for key, value in asdict(zone).items() if key != "may_cross" or value}
+
+
+def zones_from_json(entries: Iterable[Mapping[str, Any]]) -> tuple[Zone, ...]:
+    """Read zones as a project stores them. Raises ValueError for anything else."""
+    try:
+        return checked_zones(Polygon(**entry) if "corners" in entry else Circle(**entry) for entry in entries)
+    except (TypeError, OverflowError) as error:
+        raise ValueError("zones: expected a name with corners, or with a centre and a radius") from error
+
+
+def with_crossing_allowed(entry: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Let a stored zone be read, even if its sides cross, which release 0.7.0 has accepted."""
+    return {**entry, "may_cross": True} if "corners" in entry and _sides_cross(entry["corners"]) else entry
+
+
+def checked_zones(zones: Iterable[Zone]) -> tuple[Zone, ...]:
+    """Give the shapes of one zone the same spelling of its name. Raises ValueError for one without."""
+    spellings: dict[str, str] = {}
+    checked = []
+    for zone in zones:
+        name = normalize("NFC", zone.name).strip()
+        if not (name and name.isprintable()):
+            raise ValueError(f"zone: expected a name on one line, got {zone.name!r}")
+        spelling = spellings.setdefault(name, zone.name)
+        checked.append(zone if spelling == zone.name else replace(zone, name=spelling))
+    return tuple(checked)
+
+
+def _sides_cross(corners: Sequence[Sequence[float]]) -> bool:
+    """Sides that overlap a little do not count, as when the last click is meant to close the border."""
+    starts = np.array([complex(x, y) for x, y in corners])
+    ends = np.roll(starts, -1)
+    is_side = starts != ends
+    starts, ends = starts[is_side], ends[is_side]
+    slack = SLACK * abs(starts - starts.mean()).max(initial=0)
+
+    def is_cut(line: tuple[Any, Any], first: Any, second: Any) -> np.ndarray:
+        """Whether two places lie clearly on either side of a line."""
+        start, end = line
+        left, right = (((place - start) / (end - start)).imag * abs(end - start) for place in (first, second))
+        return (left * right < 0) & (np.minimum(abs(left), abs(right)) > slack)
+
+    sides = zip(starts, ends, strict=True)
+    return any((is_cut(side, starts, ends) & is_cut((starts, ends), *side)).any() for side in sides)
+
+
+def _position(xy: Sequence[Any], name: str) -> tuple[float, float]:
+    if len(xy) != 2 or not all(map(isfinite, xy)):
+        raise ValueError(f"zone {name}: expected positions of two finite numbers x and y, got {xy}")
+    return float(xy[0]), float(xy[1])

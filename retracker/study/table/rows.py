@@ -1,0 +1,171 @@
+"""One video's rows in the tables of a study: a summary of each animal, its visits, and all positions."""
+
+import csv
+import io
+from collections.abc import Iterable, Iterator
+from math import isnan
+from posixpath import dirname
+
+import numpy as np
+from jaxtyping import Bool, Float, Int
+
+from retracker.media.text_tables import escape_formula
+from retracker.media.track_files import frame_numbers, point_parts
+from retracker.media.units import Axes, in_axes
+from retracker.results.review import doubtful_mask
+from retracker.study.setup.zones import zone_distances
+from retracker.study.table import paths
+from retracker.study.table.animal_paths import AnimalPath
+from retracker.study.table.recordings import Recording
+
+POSITION_COLUMNS = "video folder frame time_s animal part x y unit confidence doubtful".split()
+VISIT_COLUMNS = (
+    "video folder animal part zone visit first_frame last_frame start_s duration_s distance unit".split()
+)
+
+Cell = str | int | float
+Row = dict[str, Cell]
+
+
+def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: float | None) -> Iterator[Row]:
+    """Yield a row for each animal, or for each animal and bin of time."""
+    elapsed = recording.times[:-1] - recording.times[0]
+    bins = (elapsed + paths.ROUNDING_S) // bin_s if bin_s else np.zeros(len(elapsed))
+    starts = np.flatnonzero(np.diff(bins, prepend=-1))
+    individuals = set(recording.tracks.individuals or ())
+    companions = {name: path for name, path in followed.items() if name in individuals}
+
+    for animal, path in followed.items():
+        columns = {"trial_start_s": np.full(len(starts), recording.times[0])} if recording.setup.trial else {}
+        columns |= {"bin_start_s": bins[starts] * bin_s} if bin_s else {}
+        with np.errstate(invalid="ignore"):  # a mean over no time is NaN
+            columns |= _motion_columns(recording, path, starts)
+            columns |= _companion_columns(recording, path, companions, starts) if len(companions) > 1 else {}
+        is_measured = columns["measured_s"] > 0
+        of_times = _rest_columns(recording, path, starts) | _zone_columns(recording, path, starts)
+        for heading, values in of_times.items():
+            columns[heading] = np.where(is_measured, values, np.nan)
+        names: Row = {"video": recording.name, "folder": dirname(recording.name)}
+        names |= {"animal": animal, "part": path.part}
+        for cells in zip(*(values.tolist() for values in columns.values()), strict=True):
+            yield names | dict(zip(columns, cells, strict=True))
+
+
+def _motion_columns(
+    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
+) -> dict[str, Float[np.ndarray, " B"]]:
+    def seconds(counts: Bool[np.ndarray, " T"] | Float[np.ndarray, " T"]) -> Float[np.ndarray, " B"]:
+        return np.add.reduceat(np.diff(recording.times) * counts, starts)
+
+    scale = recording.scale
+    is_known = np.isfinite(path.places)
+    has_step = is_known & np.append(is_known[1:] & ~path.is_jump[1:], values=False)
+    duration = seconds(np.ones_like(is_known))
+    measured = seconds(is_known)
+    distance = np.add.reduceat(path.moves, starts) * scale.unit_per_px
+    return {
+        "duration_s": duration,
+        "measured_s": measured,
+        "missing_percent": 100 * seconds(path.is_missing) / duration,
+        "doubtful_percent": 100 * seconds(path.doubtful) / duration,
+        "leaps": np.add.reduceat(path.is_jump, starts, dtype=float),
+        f"distance_{scale.unit}": np.where(measured > 0, distance, np.nan),
+        f"mean_speed_{scale.unit}_per_s": distance / seconds(has_step),
+    }
+
+
+def _companion_columns(
+    recording: Recording, path: AnimalPath, companions: dict[str, AnimalPath], starts: Int[np.ndarray, " B"]
+) -> dict[str, Float[np.ndarray, " B"]]:
+    columns = {}
+    for name, other in companions.items():
+        apart = abs(path.places - other.places) * recording.scale.unit_per_px
+        weights = np.diff(recording.times) * (np.isfinite(apart) & (other is not path))
+        total = np.add.reduceat(np.nan_to_num(apart) * weights, starts)
+        columns[f"mean_distance_to_{name}_{recording.scale.unit}"] = total / np.add.reduceat(weights, starts)
+    return columns
+
+
+def _rest_columns(
+    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
+) -> dict[str, Float[np.ndarray, " B"]]:
+    if (rest := recording.setup.rest) is None:
+        return {}
+    times = recording.times
+    speeds = paths.speeds(path.places, path.runs, times[:-1]) * recording.scale.unit_per_px
+    is_at_rest = paths.lasting(speeds < rest.speed, times, float(rest.duration_s))
+    return {"time_at_rest_s": np.add.reduceat(np.diff(times) * is_at_rest, starts)}
+
+
+def _zone_columns(
+    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
+) -> dict[str, Float[np.ndarray, " B"]]:
+    times, scale = recording.times, recording.scale
+    columns = {}
+    for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+        is_inside = from_zone == 0
+        is_entry = paths.entries(from_zone, path.min_distance)
+        first_entry = np.fmin.reduceat(np.where(is_entry, times[:-1], np.nan), starts)
+        distance = np.add.reduceat(path.moves * is_inside, starts) * scale.unit_per_px
+        columns[f"time_in_{zone}_s"] = np.add.reduceat(np.diff(times) * is_inside, starts)
+        columns[f"entries_into_{zone}"] = np.add.reduceat(is_entry, starts, dtype=float)
+        columns[f"latency_to_{zone}_s"] = first_entry - times[starts]
+        columns[f"distance_in_{zone}_{scale.unit}"] = distance
+    return columns
+
+
+def visit_lines(recording: Recording, followed: dict[str, AnimalPath]) -> Iterator[str]:
+    """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it."""
+    times, scale, frames = recording.times, recording.scale, recording.frames
+    for animal, path in followed.items():
+        for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+            is_inside = from_zone == 0
+            firsts = np.flatnonzero(paths.entries(from_zone, path.min_distance))
+            lasts = np.maximum.reduceat(np.arange(len(frames)) * is_inside, firsts)
+            seconds = np.add.reduceat(np.diff(times) * is_inside, firsts).tolist()
+            distances = (np.add.reduceat(path.moves * is_inside, firsts) * scale.unit_per_px).tolist()
+            for n, (first, last) in enumerate(zip(firsts, lasts, strict=True)):
+                cells: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone, n + 1]
+                cells += [frames[first], frames[last], float(times[first] - times[0]), seconds[n]]
+                yield csv_line([*cells, distances[n], scale.unit]) + "\r\n"
+
+
+def position_lines(recording: Recording) -> Iterator[str]:
+    """Yield the text of ``POSITION_COLUMNS`` for one point after another."""
+    tracks = recording.tracks
+    rows = recording.rows
+    axes = recording.setup.axes or Axes(origin=(0.0, float(tracks.size[0]) if tracks.size else 0.0))
+    xy = in_axes(tracks.tracks[rows].double(), recording.scale, axes).numpy()
+    xy[~tracks.visible[rows].numpy()] = np.nan
+    if recording.origin is not None:
+        xy = xy - xy[:, recording.origin, None]
+    is_doubtful = (doubtful_mask(tracks) & tracks.visible)[rows].int()
+
+    # A study has millions of rows, so what they share is made into text only once.
+    video = csv_line([recording.name, dirname(recording.name)])
+    frames = zip(frame_numbers(tracks)[rows], recording.times[:-1].tolist(), strict=True)
+    beginnings = [f"{video},{frame},{time:.9g}" for frame, time in frames]
+    unit = recording.scale.unit
+    for n, (part, label) in enumerate(zip(point_parts(tracks), tracks.labels, strict=True)):
+        point = csv_line([tracks.individuals[n] if tracks.individuals else "", part or label])
+        places = ("," if isnan(x) else f"{x:.6g},{y:.6g}" for x, y in zip(*xy[:, n].T.tolist(), strict=True))
+        cells = beginnings, places, tracks.confidence[rows, n].tolist(), is_doubtful[:, n].tolist()
+        yield "".join(
+            f"{beginning},{point},{place},{unit},{confidence:.4f},{doubtful}\r\n"
+            for beginning, place, confidence, doubtful in zip(*cells, strict=True)
+        )
+
+
+def csv_line(cells: Iterable[Cell]) -> str:
+    """Write cells as a line of a .csv, without its ending. NaN is an empty cell."""
+    line = io.StringIO()
+    csv.writer(line).writerow(map(_cell_text, cells))
+    return line.getvalue().removesuffix("\r\n")
+
+
+def _cell_text(cell: Cell) -> str:
+    if isinstance(cell, str):
+        return escape_formula(cell)
+    if isinstance(cell, int):
+        return str(cell)
+    return "" if isnan(cell) else f"{cell:.7g}"

@@ -1,1 +1,0 @@
-"""A study's videos, and the files of their results."""
