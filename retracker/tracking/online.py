@@ -30,7 +30,7 @@ from retracker.tracking.snapshot import (
     ARGUMENTS,
     SNAPSHOT_VERSION,
     plain,
-    read_look,
+    read_dino_keyframe,
     read_snapshot,
     snapshot_digest,
     store_group,
@@ -113,7 +113,7 @@ class OnlineTracker:
 
     @property
     def dino_every(self) -> int:
-        """DINOv2 looks at one frame in so many: the setting ``dino.every``, or 1 for a model without it."""
+        """DINOv2 runs on one frame in so many: the setting ``dino.every``, or 1 for a model without it."""
         return self._dino_every
 
     @cached_property
@@ -263,7 +263,7 @@ class OnlineTracker:
             "small": self._working_size,
             "previous": plain(self._previous),
             "previous_colours": plain(self._previous_colours),
-            "look": plain(self._carrier.look),
+            "look": plain(self._carrier.keyframe),
             "next_id": self._next_id,
             "born": plain(self._born),
             "groups": [store_group(group) for group in self._groups],
@@ -278,14 +278,14 @@ class OnlineTracker:
         or was taken with other weights.
         """
         config, groups = read_snapshot(kept, self.model, self.net)
-        look = read_look(kept)
+        dino_keyframe = read_dino_keyframe(kept)
         for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
         self._chooses_group_size = kept.get("chooses_group_size", self._chooses_group_size) is True
         self.reset()
         self._config = config
         self._dino_every = chosen_dino_every(self.model, config)
-        self._carrier = TokenCarrier(look)
+        self._carrier = TokenCarrier(dino_keyframe)
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))  # on the host, which computes the flow

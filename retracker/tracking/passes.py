@@ -7,7 +7,7 @@ from time import perf_counter
 import torch
 
 from retracker.media.sources import FrameSource
-from retracker.stages.dino.step import between_looks
+from retracker.stages.dino.step import between_dino_keyframes
 from retracker.tracking.keyframes import FORWARD_LANES, Keyframes
 from retracker.tracking.memory import check_room, format_bytes, free_memory
 from retracker.tracking.online import OnlineTracker
@@ -139,15 +139,15 @@ def passes_of(
         goes_back = chunk_last > chunk_until
         if goes_back.any():
             back = range(int(chunk_last[goes_back].max()), int(chunk_until[goes_back].min()) - 1, -1)
-            steps += len(from_regular_look(back, num_frames, dino_every))
+            steps += len(from_regular_dino_keyframe(back, num_frames, dino_every))
     return Passes(chunks=chunks, steps=steps)
 
 
-def from_regular_look(back: range, num_frames: int, dino_every: int) -> range:
-    """The frames of a backward pass, begun so early that DINOv2's looks do not depend on its points."""
+def from_regular_dino_keyframe(back: range, num_frames: int, dino_every: int) -> range:
+    """The frames of a backward pass, begun so early that DINOv2's keyframes do not depend on its points."""
     if not back:
         return back
-    return range(between_looks(back[::-1], num_frames, dino_every)[-1], back.stop, -1)
+    return range(between_dino_keyframes(back[::-1], num_frames, dino_every)[-1], back.stop, -1)
 
 
 def _with_estimate(passes: Passes, cost: Cost, num_runs: int, peak_bytes: float) -> Passes:

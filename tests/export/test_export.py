@@ -198,7 +198,7 @@ def test_telemetry_is_off_before_onnxruntime_is_imported_unless_the_user_wants_i
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("shallow")
-def test_a_graph_looks_at_every_frame_whatever_the_weights_store(frames, tmp_path):
+def test_a_graph_runs_dinov2_on_every_frame_whatever_the_weights_store(frames, tmp_path):
     pytest.importorskip("onnxruntime", reason="needs retracker[export]")
     net = small_dino_net(every=4)
     export(net, tmp_path, height=48, width=64, points=POINTS)

@@ -1,4 +1,4 @@
-"""DINOv2 looks at one frame in several: which frames, where its tokens go, and what stays true of tracks."""
+"""DINOv2 runs only on its keyframes: which frames, where its tokens go, and what stays true of tracks."""
 
 import io
 import logging
@@ -21,7 +21,7 @@ from retracker.media.sources import open_frames
 from retracker.models.backbones.dino import DinoBody
 from retracker.stages.config import TrackingConfig
 from retracker.stages.dino.settings import EVERY_FRAME
-from retracker.stages.dino.step import between_looks, carry
+from retracker.stages.dino.step import between_dino_keyframes, carry
 from retracker.tracking import online
 from retracker.tracking.carrying import TokenCarrier
 from retracker.tracking.driver import Driver
@@ -51,7 +51,7 @@ def model():
 
 
 @pytest.fixture
-def looks(monkeypatch):
+def dino_runs(monkeypatch):
     """Grows by one with each run of the transformer."""
     runs = []
     original = DinoBody.tokens
@@ -59,14 +59,14 @@ def looks(monkeypatch):
     return runs
 
 
-def frames_looked_at(video):
+def dino_keyframes_of(video):
     carrier = TokenCarrier()
-    looked_at = []
+    keyframes = []
     for t, frame in enumerate(video):
         carrier.see(frame, SIZE, FOURTH)
-        if carrier.look.displacement is None:
-            looked_at.append(t)
-    return looked_at
+        if carrier.keyframe.displacement is None:
+            keyframes.append(t)
+    return keyframes
 
 
 def streamed(tracker, frames):
@@ -83,22 +83,22 @@ def tracked(model, video, queries, **options):
     return retracker.track(model, video, queries, group_size=8, **options).tracks
 
 
-def test_a_pan_is_looked_at_in_every_fourth_frame():
-    assert frames_looked_at(VIDEO) == [0, 4, 8]
+def test_a_pan_has_a_dino_keyframe_in_every_fourth_frame():
+    assert dino_keyframes_of(VIDEO) == [0, 4, 8]
 
 
-def test_a_cut_brings_a_look_and_puts_off_no_other():
-    assert frames_looked_at([*VIDEO[:6], *pan(data.coffee(), 5)]) == [0, 4, 6, 8]
+def test_a_cut_brings_a_dino_keyframe_and_puts_off_no_other():
+    assert dino_keyframes_of([*VIDEO[:6], *pan(data.coffee(), 5)]) == [0, 4, 6, 8]
 
 
-def test_a_change_that_the_flow_does_not_explain_brings_a_look():
+def test_a_change_that_the_flow_does_not_explain_brings_a_dino_keyframe():
     covered = VIDEO[:4].clone()
     covered[2:, :, :, :32] = 255
-    assert frames_looked_at(covered)[:2] == [0, 2]
+    assert dino_keyframes_of(covered)[:2] == [0, 2]
 
 
-def test_frames_without_any_flow_are_all_looked_at():
-    assert frames_looked_at(torch.zeros(3, 3, *SIZE, dtype=torch.uint8)) == [0, 1, 2]
+def test_frames_without_any_flow_are_all_dino_keyframes():
+    assert dino_keyframes_of(torch.zeros(3, 3, *SIZE, dtype=torch.uint8)) == [0, 1, 2]
 
 
 def test_tokens_move_with_what_they_show():
@@ -107,30 +107,30 @@ def test_tokens_move_with_what_they_show():
         carrier.see(frame, SIZE, FOURTH)
     padded = 80, 96  # the tokens of 16 x 16 pixels reach beyond the frame
     own_positions = tile_centres(padded, 5, 6).permute(2, 0, 1)[None]
-    shift = (carry(carrier.look, own_positions, 16.0) - own_positions)[0, :, 1:3, 1:3]
+    shift = (carry(carrier.keyframe, own_positions, 16.0) - own_positions)[0, :, 1:3, 1:3]
     expected = torch.tensor([6.0, 3.0])[:, None, None].expand_as(shift)
     torch.testing.assert_close(shift, expected, atol=0.2, rtol=0)  # the flow's own error, in three frames
 
 
 @pytest.mark.parametrize("options", [{}, {"subpixel": False}])
-def test_the_transformer_runs_only_for_the_looks(model, looks, options):
+def test_the_transformer_runs_only_for_its_keyframes(model, dino_runs, options):
     streamed(started(model, **options), VIDEO)
-    assert len(looks) == 3
+    assert len(dino_runs) == 3
 
 
-def test_the_transformer_does_not_run_before_the_first_query(model, looks):
+def test_the_transformer_does_not_run_before_the_first_query(model, dino_runs):
     tracked(model, VIDEO, [[9, 30, 30]])
-    assert len(looks) == 1
+    assert len(dino_runs) == 1
 
 
-def test_a_still_video_has_the_tracks_of_a_look_at_every_frame(model):
+def test_a_still_video_has_the_tracks_of_dinov2_on_every_frame(model):
     still = VIDEO[:1].expand(4, -1, -1, -1)
     expected = streamed(started(model, config=EVERY_FRAME), still)
     torch.testing.assert_close(streamed(started(model), still), expected, atol=1e-3, rtol=0)
 
 
-def test_the_tracks_of_this_net_depend_on_the_looks(model):
-    """Else the tests below would hold for any looks."""
+def test_the_tracks_of_this_net_depend_on_the_dino_keyframes(model):
+    """Else the tests below would hold for any keyframes of DINOv2."""
     expected = streamed(started(model, config=EVERY_FRAME), VIDEO)
     assert not torch.equal(streamed(started(model), VIDEO), expected)
 
@@ -170,7 +170,7 @@ def test_frames_may_be_encoded_first(model):
     assert torch.equal(streamed(tracker, encoded), streamed(started(model), VIDEO))
 
 
-def test_the_encoding_of_a_tracker_that_looks_at_every_frame_is_refused(model):
+def test_the_encoding_of_a_tracker_that_runs_dinov2_on_every_frame_is_refused(model):
     with pytest.raises(ValueError, match="expected the frame itself"):
         started(model).step(OnlineTracker(model, config=EVERY_FRAME).encode(VIDEO[0]))
 
@@ -191,8 +191,8 @@ def test_the_frames_that_lead_into_a_backward_pass_are_counted(model):
     ("frames", "every", "expected"),
     [(range(5, 6), 4, range(4, 7)), (range(3, 8), 4, range(11)), (range(5, 6), 1, range(5, 6))],
 )
-def test_an_excerpt_reaches_from_a_look_forward_to_a_look_backward(frames, every, expected):
-    assert between_looks(frames, 11, every) == expected
+def test_an_excerpt_reaches_from_a_dino_keyframe_forward_to_one_backward(frames, every, expected):
+    assert between_dino_keyframes(frames, 11, every) == expected
 
 
 def test_a_correction_gives_the_track_through_both_keyframes(model):
@@ -217,7 +217,7 @@ def test_a_snapshot_goes_on_to_the_bit(model, taken_before):
     assert torch.equal(streamed(restored, VIDEO[taken_before:]), streamed(tracker, VIDEO[taken_before:]))
 
 
-def test_a_snapshot_of_version_11_goes_on_with_a_look_at_every_frame():
+def test_a_snapshot_of_version_11_goes_on_with_dinov2_on_every_frame():
     model = small_dino_net()
     tracker = started(model)
     streamed(tracker, VIDEO[:2])
@@ -228,7 +228,7 @@ def test_a_snapshot_of_version_11_goes_on_with_a_look_at_every_frame():
     assert torch.equal(streamed(restored, VIDEO[2:5]), streamed(tracker, VIDEO[2:5]))
 
 
-def test_a_snapshot_with_a_look_of_another_size_is_refused(model):
+def test_a_snapshot_with_a_dino_keyframe_of_another_size_is_refused(model):
     tracker = started(model)
     streamed(tracker, VIDEO[:2])
     snapshot = tracker.snapshot()
@@ -275,7 +275,7 @@ def test_carrying_costs_a_gpu_one_more_copy_in_a_frame(model):
         assert (stalls(None) - stalls(EVERY_FRAME)).tolist() == [1, 1, 1]
 
 
-def test_pairs_are_matched_with_a_look_at_both_images(model):
+def test_pairs_are_matched_with_dinov2_on_both_images(model):
     actual, expected = (retracker.match(net, *VIDEO[:2], grid=3) for net in (model, small_dino_net()))
     assert torch.equal(actual.points_b, expected.points_b)
 
