@@ -24,7 +24,7 @@ from retracker.study.setup.setups import Setup, overridden
 from retracker.study.table.study_table import summarise
 
 OF_A_FILE = ("angle", "distance", "fixed", "wrong", "plot", "plot_points", "fit", "fit_frames")
-OF_A_FOLDER = ("setup", "part", "min_confidence", "bin", "positions", "visits")
+OF_A_FOLDER = ("setup", "part", "min_confidence", "bin", "positions", "visits", "confirm_setup")
 FRAMES = r"\s*(\d{1,15})\s*(?:[-–]\s*(\d{1,15})\s*)?"  # 10-20, or 10 for one
 
 
@@ -56,7 +56,8 @@ def _measure_study(args: Namespace) -> None:
     )
     if args.setup is not None:
         setup = overridden(read_setup(args.setup), setup)
-    summary = summarise(args.tracks, setup, part=args.part, bin_s=args.bin)
+    confirmed = args.confirm_setup is not None and (args.confirm_setup or True)
+    summary = summarise(args.tracks, setup, part=args.part, bin_s=args.bin, confirmed=confirmed)
     for note in summary.notes:
         say(note)
 

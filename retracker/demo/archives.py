@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from secrets import token_hex
 
-from retracker.demo.downloads import FORMATS
+from retracker.demo.downloads import FORMATS, UNPLACED, is_placed, unit_of
 from retracker.demo.uploads import file_stem
 from retracker.demo.workspace import Workspace
 from retracker.media.track_files import distinct
@@ -42,13 +42,12 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
             if remark in (UNTRACKED, UNREADABLE):
                 continue
             file = write(session)
-            if len(session.work.span) < session.clip.num_frames:
-                remarks[EXCERPT].append(session.video.name)
+            for on_file in _remarks_on_file(session, kind):
+                remarks[on_file].append(session.video.name)
             ending = "_incomplete" * (remark == INCOMPLETE) + FORMATS[kind].ending
             archive.write(file, f"{stem}_tracks{ending}")
             file.unlink()
-            unit = session.clip.scale(session.work.ruler).unit
-            units[f"The units differ; measured in {unit}"].append(session.video.name)
+            units[f"The units differ; measured in {unit_of(session)}"].append(session.video.name)
 
         if kind == "csv" and len(units) > 1:  # the other formats have only pixels
             remarks |= units
@@ -56,6 +55,11 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
             paragraphs = ("\n  ".join([f"{remark}:", *names]) for remark, names in remarks.items())
             archive.writestr(NOTES, "\n\n".join(paragraphs) + "\n")
     return path, remarks
+
+
+def _remarks_on_file(session: Session, kind: str) -> list[str]:
+    is_cut = len(session.work.span) < session.clip.num_frames
+    return [EXCERPT] * is_cut + [UNPLACED] * (kind == "csv" and not is_placed(session))
 
 
 def _remark_on(workspace: Workspace, session: Session) -> str:

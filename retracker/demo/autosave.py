@@ -21,9 +21,11 @@ from retracker.demo.workspace import Workspace
 from retracker.media.files import SavedBeside, lock_file, replacing
 from retracker.media.labels.formats.project import ABOUT, VERSION
 from retracker.study.errors import naming
-from retracker.study.project.project_file import FORMAT
+from retracker.study.project.project_file import FORMAT, setups_json
+from retracker.study.project.records import VideoRecord
 from retracker.study.project.session import Session
 from retracker.study.results.result_folder import stamp_of
+from retracker.study.setup.setups import Setup
 
 SAVE_EVERY_S = 0.5  # what tracking and learning have changed; edits are saved before they are answered
 RETRY_S = 15
@@ -41,7 +43,9 @@ class Autosave:
         self._saved = self._version()
         self._replaceable = stamp_of(path) if is_whole else None
         self._spare: Path | None = None  # has the work while another program holds the file open
-        self._texts: dict[int, tuple[dict, str]] = {}  # by their ids, the videos' descriptions and their JSON
+        self._texts: dict[
+            int, tuple[VideoRecord, str]
+        ] = {}  # by their ids, the videos' records and their JSON
         self._error = ""
         self._lock = Lock()
         self._closed = Event()
@@ -101,7 +105,7 @@ class Autosave:
         """It is another after each change that the file would store."""
         workspace = self._workspace
         videos = [one.stored if one.is_stored else one.version for one in workspace.sessions if one.is_used]
-        return videos, workspace.scheme, workspace.learner.number
+        return videos, dict(workspace.sessions.setups), workspace.scheme, workspace.learner.number
 
     def _write_all(self) -> tuple[Path, Exception] | None:
         """Return what has failed, and why. The labels are written even if the tracks cannot be."""
@@ -118,22 +122,24 @@ class Autosave:
             except (OSError, ValueError) as error:
                 failure = workspace.results.folder, error
 
-        replaced = set(workspace.store.replaced)  # before the descriptions, which may be replaced meanwhile
+        replaced = set(workspace.store.replaced)  # before the records, which may be replaced meanwhile
         videos = [one.stored for one in workspace.sessions if one.stored]
+        setups = dict(workspace.sessions.setups)  # after the records, so that it has all of theirs
         try:
-            self._write_project(videos)
+            self._write_project(videos, setups)
         except (OSError, ValueError) as error:
             return self._path, error
         if failure is None:
-            self._saved = videos, scheme, number
+            self._saved = videos, setups, scheme, number
             workspace.store.remove(replaced)
         return failure
 
-    def _write_project(self, videos: list[dict]) -> None:
+    def _write_project(self, videos: list[VideoRecord], setups: dict[str, Setup]) -> None:
         workspace = self._workspace
         # The format describes one video at least.
         first, *others = videos or [workspace.store.blank(next(iter(workspace.sessions)))]
-        about = {"format": FORMAT, "version": VERSION, **first, "settings": {}}
+        about = {"format": FORMAT, "version": VERSION, **first.to_json(), "settings": {}}
+        about["setups"] = setups_json(setups, videos)
         about |= {"scheme": asdict(workspace.scheme), "detector": workspace.learner.name}
         about["study"] = {"source": self._source, "renamed": list(workspace.renamed.items())}
         text = f'{json.dumps(about).removesuffix("}")}, "others": {self._encoded(others)}}}'
@@ -152,9 +158,11 @@ class Autosave:
         if self._spare is not None and host.remove(self._spare):
             self._spare = None
 
-    def _encoded(self, videos: list[dict]) -> str:
-        """Encode descriptions as a JSON list. An edit replaces its video's, and only that costs time."""
-        self._texts = {id(one): self._texts.get(id(one)) or (one, json.dumps(one)) for one in videos}
+    def _encoded(self, videos: list[VideoRecord]) -> str:
+        """Encode records as a JSON list. An edit replaces its video's, and only that costs time."""
+        self._texts = {
+            id(one): self._texts.get(id(one)) or (one, json.dumps(one.to_json())) for one in videos
+        }
         return f"[{', '.join(text for _, text in self._texts.values())}]"
 
 

@@ -1,29 +1,49 @@
-"""One setup for all videos of a camera, in the browser app: sharing it, changing it, and placing it."""
+"""The setups of the browser app's videos: changing, sharing and placing them."""
 
-from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from secrets import token_hex
 from threading import RLock
+from typing import Any
 
 from retracker.demo.workspace import Workspace
-from retracker.study.errors import Conflict, NotFound, UserError
+from retracker.media.files import folded
+from retracker.study.errors import Conflict, NotFound, UserError, naming
+from retracker.study.project.migrations import with_background
 from retracker.study.project.session import Session
-from retracker.study.project.store import size_of
-from retracker.study.project.video_setups import OF_A_CAMERA, CameraVideo, VideoSetup
-from retracker.study.setup.placements import UNMOVED, Camera, Placement, Placing
-from retracker.study.setup.placer import Placer
+from retracker.study.project.store import facts_of
+from retracker.study.setup.entries import ENTRIES, entries_of, setup_from, zone_entries
+from retracker.study.setup.links import SetupLink
+from retracker.study.setup.placements import Placement, Similarity
+from retracker.study.setup.placer import Placer, basis_of
+from retracker.study.setup.setups import (
+    IN_PIXELS,
+    OF_ITS_VIDEO,
+    Setup,
+    is_shared,
+    placed_setup,
+    rescaled,
+    stated_in,
+    taking,
+    without,
+)
 from retracker.study.table.table_setups import PLACING
 
 SAME_SHAPE = 0.01  # a smaller copy's sides are rounded
+TITLES = {
+    "fps": "frame rate",
+    "min_confidence": "cut-off",
+}  # of the fields that the user knows by other names
+
+Json = Mapping[str, Any]
 
 
 class Cameras:
-    """Keeps the videos that share a setup alike. Call it without the lock of a session."""
+    """Placing takes seconds, so call what may place without the lock of a session."""
 
     def __init__(self, workspace: Workspace) -> None:
         self._sessions = workspace.sessions
+        self._setups = workspace.sessions.setups
         self._store = workspace.store
         self._lock = RLock()
         self.placer = Placer(workspace.results.folder / PLACING)
@@ -31,149 +51,226 @@ class Cameras:
     def alike(self, session: Session, pattern: str) -> list[Session]:
         """Find the other videos of this frame shape whose paths in the study have some text."""
         height, width = session.clip.size
+        text = folded(pattern.strip().replace("\\", "/"))
         others = []
         for other in self._sessions:
-            if other is not session and pattern.casefold() in other.video.name.casefold():
+            name = folded(other.video.name)
+            if other is not session and text in (name if "." in text else name.rpartition(".")[0] or name):
                 with suppress(UserError):  # it cannot be read
-                    size = size_of(other)
-                    if abs(size[1] * height / (size[0] * width) - 1) < SAME_SHAPE:
+                    facts = facts_of(other)
+                    if abs(facts.width * height / (facts.height * width) - 1) < SAME_SHAPE:
                         others.append(other)
         return others
+
+    def sharing(self, session: Session) -> list[Session]:
+        """Find the other videos of a camera."""
+        key = session.link.key
+        return [one for one in self._sessions if key and one is not session and one.link.key == key]
 
     def share(self, session: Session, others: list[Session]) -> None:
         """Let other videos have the setup of this one. Those that have it already keep its place in them."""
         with self._lock:
-            camera = self._store.camera_of(session) or self._take_picture(session, token_hex(6))
+            key = session.link.key
+            if not is_shared(session.setup):
+                of_video = self.drawn_on(session, Setup())
+                self._replace(key, taking(session.setup, OF_ITS_VIDEO[1:], of_video))
             for other in others:
-                own = self._store.camera_of(other)
-                if own is None or own.key != camera.key:
-                    self._give(session, other, camera.unplaced(size_of(other)[0]))
+                if other.link.key != key:
+                    self._store.set_link(other, SetupLink(key))
+
+    def drawn_on(self, session: Session, setup: Setup) -> Setup:
+        """Make a video the one that the pixels of a setup are of."""
+        video = session.video
+        with naming(video.path, video.name):
+            return self.placer.drawn_on(replace(setup, video=video.name), video.path)
 
     @contextmanager
     def editing(self, session: Session) -> Iterator[None]:
-        """Let a change of a shared setup reach the whole camera, unless its origin now follows a point."""
-        before = self._store.setup_of(session)
+        """Tell the other videos of a camera if an edit, or taking one back, changes its setup."""
+        key, before = session.link.key, session.setup
         yield
-        after = self._store.setup_of(session)
-        is_changed = (after.ruler, after.shared) != (before.ruler, before.shared)
-        was_moved = after.camera != before.camera  # as when a drag is undone
-        if after.camera is None or was_moved or not is_changed:
-            return
-        with self._lock:
-            if after.measuring.followed:
-                self.detach(session)
-                return
-            for other, camera in self._sharing(session).items():
-                self._give(session, other, camera)
+        if is_shared(before) and self._setups[key] is not before:
+            self._announce(key, editor=session)
 
-    def detach(self, session: Session) -> None:
-        self._store.set_camera(session, None)
+    def change(self, session: Session, body: Json) -> Callable[[], None]:
+        """Prepare the edit that a request asks for. What it draws is in the pixels of this video."""
+        measuring = session.work.measuring.updated(body, session.points)
+        changes = {key: body[key] for key in ENTRIES if key in body and key not in OF_ITS_VIDEO}
+        if measuring.axes is not None:
+            changes.pop("axes", None)
+        found = (
+            self._place_drawing(session, changes) if _draws(changes) and is_shared(session.setup) else None
+        )
 
-    def drag(self, session: Session, step: Placement | None) -> None:
-        """Move the whole setup in this video alone, as an edit; None takes back all dragging."""
+        def edit() -> None:
+            setup, link = session.setup, session.link
+            if measuring.axes is not None and is_shared(setup):  # the others have not that point
+                setup, link = session.own_setup()
+            elif found is not None and found.key == link.key:
+                link = found
+            changed = _changed(setup, changes, link, session)
+            if link is found and link.found is not None:
+                link = replace(link, found=replace(link.found, basis=basis_of(changed)))
+            is_changed = bool(changes) or link.key != session.link.key
+            session.edit(setup=changed if is_changed else None, link=link, measuring=measuring)
+
+        return edit
+
+    def _place_drawing(self, session: Session, changes: Json) -> SetupLink | None:
+        """Find where the setup lies with these changes, so that they stay where they were drawn."""
+        self.place(session)
+        link, clip = session.link, session.clip
+        if not link.holds(session.setup):
+            advice = "confirm it or move it first, or press Stop sharing to give this video its own"
+            raise Conflict(f"the setup has not been placed in this video: {advice}")
+        draft = _changed(session.setup, changes, link, session)
+        with suppress(ValueError, OSError):
+            placed = link.placed(draft, clip.path, float(clip.pixel_aspect), self.placer)
+            return placed if placed.holds(draft) and draft.background else None
+        return None
+
+    def place(self, session: Session) -> None:
+        """Find where the setup lies in a video, if that is due. It stays so if the video cannot be read."""
+        self.add_backgrounds(session.link.key)
         with session.lock:
-            setup, aspect = self._store.setup_of(session), float(session.clip.pixel_aspect)
-            if (camera := setup.camera) is None:
-                ruler, measuring = setup.moved_by(step or UNMOVED, aspect)
-            else:
-                dragged = UNMOVED if step is None else step.after(camera.dragged)
-                ruler, measuring = setup.moved_to(replace(camera, dragged=dragged), aspect)
-            session.edit(ruler=ruler, measuring=measuring)
+            link, stored = session.link, session.setup
+            work = session.work if session.is_loaded else session.stored
+        if work is None or not link.is_due(work.measuring.applied_to(stored)):
+            return
+        with suppress(ValueError, OSError):
+            placed = link.placed(stored, session.video.path, facts_of(session).pixel_aspect or 1, self.placer)
+            with self._lock, session.lock:
+                if session.link == link and session.setup.background is stored.background:
+                    self._store.set_link(session, placed)
+
+    def add_backgrounds(self, *keys: str) -> None:
+        """Complete some setups of an older project."""
+        for key in keys:
+            setup = self._setups.get(key, Setup())
+            if setup.video_sample and setup.background is None:
+                videos = [(one.video.path, one.link) for one in self._sessions if one.is_used]
+                complete = with_background(key, setup, videos, self.placer)
+                self._setups[key] = taking(self._setups[key], OF_ITS_VIDEO[1:], complete)
 
     def set_following(self, session: Session, *, is_on: bool, from_here: bool = False) -> None:
         """Switch placing on or off for a camera. Off, its setup lies in all videos as it was drawn.
 
-        The videos in which it was dragged keep that. If the camera has no picture, switching on raises
-        UserError unless the setup is to be taken ``from_here``.
+        The videos in which it was moved by hand keep that. If the setup has no background, switching on
+        raises UserError unless it is to be taken ``from_here``.
         """
         with self._lock:
-            if (camera := self._store.camera_of(session)) is None:
+            link, setup = session.link, session.setup
+            if not is_shared(setup):
                 raise NotFound("this video shares its setup with no other")
-            sharing = self._sharing(session)
-            if is_on and not camera.picture:
+            if is_on and setup.background is None:
                 if not from_here:
-                    raise Conflict("it is not known in which video this setup was made")
-                back = camera.placement.inverse()
-                camera = self._take_picture(session, camera.key)
-                sharing = {
-                    other: replace(camera, found=own.found.after(back), dragged=own.dragged)
-                    for other, own in sharing.items()
-                }
-            for other, own in (sharing | {session: camera}).items():
-                placed = (
-                    replace(own, placing=Placing.WAITING)
-                    if own.is_dragged
-                    else own.unplaced(size_of(other)[0])
-                )
-                self._give(session, other, replace(placed, follows=is_on))
+                    raise Conflict("the video in which this setup was made is not known, or is missing")
+                setup = self._take_from(session)
+            self._replace(link.key, replace(setup, follows_camera=is_on))
 
-    def place(self, session: Session) -> None:
-        """Find where the setup lies in a video that waits for that. It waits on if a video cannot be read."""
-        waiting = self._store.setup_of(session)
-        if waiting.camera is None or not waiting.camera.is_waiting:
-            return
-        used = (one for one in self._sessions if one.is_used)
-        others = [
-            CameraVideo(one.video.path, self._store.sample_of(one), self._store.camera_of(one))
-            for one in used
-        ]
-        with suppress(ValueError, OSError):
-            aspect = float(session.clip.pixel_aspect)
-            found = waiting.placed(session.video.path, others, self.placer, aspect).camera
-            with self._lock, session.lock:  # matching takes seconds, in which the setup may have changed
-                if found and found != waiting.camera == self._store.camera_of(session):
-                    self._give(session, session, found)
+    def _take_from(self, session: Session) -> Setup:
+        """Bring a camera's setup into the pixels of a video, with the repairs of the others."""
+        link = session.link
+        back = link.placement(session.setup, session.clip.size[0]).inverse()
+        setup = self.drawn_on(session, session.own_setup()[0])
+        for one in [*self.sharing(session), session]:
+            with one.lock:
+                repair = None if one is session else one.link.repair
+                self._store.set_link(one, SetupLink(link.key, repair=repair and repair.after(back)))
+                one.forget_history()  # it is in the former pixels
+        return setup
 
-    def unite_copies(self) -> None:
-        """Make one setup of the equal copies that release 0.7.0 has stored. It stays where it is in each."""
-        copies = defaultdict(list)
-        for session in (one for one in self._sessions if one.is_used):
-            setup = self._store.setup_of(session)
-            is_in_pixels = setup.ruler or setup.measuring.zones or setup.measuring.axes
-            if is_in_pixels and setup.camera is None and not setup.measuring.followed:
-                copies[size_of(session), setup.ruler, *setup.shared.values()].append(session)
-        for sessions in (sessions for sessions in copies.values() if len(sessions) > 1):
-            camera = Camera(key=token_hex(6), picture="", height=size_of(sessions[0])[0], follows=False)
-            for session in sessions:
-                self._store.set_camera(session, camera)
+    def _replace(self, key: str, setup: Setup) -> None:
+        """Change how a setup is placed, which is not undone."""
+        self._setups[key] = setup
+        self._announce(key)
 
-    def catch_up(self, returned: Collection[Session]) -> None:
-        """Give videos that were missing or closed what has become of their camera's setup."""
-        for session in returned:
-            source = next((other for other in self._sharing(session) if other not in returned), None)
-            if source is not None and (camera := self._store.setup_of(session).camera):
-                self._give(source, session, camera)
+    def _announce(self, key: str, editor: Session | None = None) -> None:
+        """Begin a revision in the loaded videos of a camera, so that other tabs notice its change."""
+        for session in (one for one in self._sessions if one.is_loaded and one is not editor):
+            with session.derived():
+                if editor is not None:
+                    session.forget_setup(key)
+                if session.link.key == key:
+                    session.touch(())
 
-    def _take_picture(self, session: Session, key: str) -> Camera:
-        """Make a video the one in which a camera's setup is right as it lies there."""
-        picture, height = self._store.sample_of(session), session.clip.size[0]
-        camera = Camera(key=key, picture=picture, height=height, placing=Placing.UNMOVED)
-        self._store.set_camera(session, camera)
-        return camera
 
-    def _sharing(self, session: Session) -> dict[Session, Camera]:
-        """Find the other videos of a camera."""
-        own = self._store.camera_of(session)
-        cameras = {one: self._store.camera_of(one) for one in self._sessions if own and one is not session}
-        return {one: camera for one, camera in cameras.items() if own and camera and camera.key == own.key}
+def detach(session: Session) -> None:
+    setup, link = session.own_setup()
+    session.edit(setup=setup, link=link)
 
-    def _give(self, source: Session, target: Session, camera: Camera) -> None:
-        moved = self._store.setup_of(source).moved_to(camera, self._store.pixel_aspect_of(source))
-        with target.lock:
-            own = self._store.setup_of(target).measuring
-            self._store.set_setup(
-                target, VideoSetup(moved.ruler, replace(own, **moved.shared, camera=camera))
-            )
+
+def drag(session: Session, step: Similarity | None) -> None:
+    """Move the whole setup in this video alone; None takes back all moving and confirming."""
+    link, setup, clip = session.link, session.setup, session.clip
+    if step is None:
+        session.edit(link=replace(link, repair=None))
+    elif is_shared(setup):
+        repair = link.placement(setup, clip.size[0]).dragged(step)
+        _checked(placed_setup(setup, Placement.from_json(repair.to_json()), float(clip.pixel_aspect)))
+        session.edit(link=replace(link, repair=repair))
+    else:
+        session.edit(setup=_checked(placed_setup(setup, Placement.of(step), float(clip.pixel_aspect))))
+
+
+def confirm(session: Session) -> None:
+    """Say that the setup is right where it lies."""
+    link = session.link
+    session.edit(link=replace(link, repair=link.placement(session.setup, session.clip.size[0])))
 
 
 def shared_settings(session: Session) -> list[str]:
     """Name what a video can give to others. Raises UserError if that is nothing."""
-    work = session.work
-    if work.measuring.followed:
+    if session.work.measuring.followed:
         raise Conflict("an origin that follows a point belongs to its own video")
-    names = ["scale"] if work.ruler else []
-    names += [name for field, name in OF_A_CAMERA.items() if getattr(work.measuring, field) not in (None, ())]
-    if not names:
+    if not (names := stated_in(without(session.setup, OF_ITS_VIDEO))):
         advice = "set them here first, or press this button in a video that has them"
         raise Conflict(f"this video has neither a scale nor axes nor zones nor rules: {advice}")
-    return names
+    return [TITLES.get(name, name) for name in names]
+
+
+def _draws(changes: Json) -> bool:
+    zones = changes.get("zones")
+    is_drawn = isinstance(zones, list) and not all(map(_is_kept, zones))
+    return is_drawn or any(changes.get(name) for name in IN_PIXELS if name != "zones")
+
+
+def _is_kept(zone: object) -> bool:
+    """The page names the zones that it has not drawn by their ``index``, since it may show them unplaced."""
+    return isinstance(zone, dict) and type(zone.get("index")) is int
+
+
+def _changed(setup: Setup, changes: Json, link: SetupLink, session: Session) -> Setup:
+    """Give a setup some entries that are in the pixels of a video."""
+    clip = session.clip
+    aspect = float(clip.pixel_aspect)
+    entries = dict(changes)
+    if isinstance(entries.get("scale"), dict):
+        entries["scale"] = entries["scale"] | {"pixel_aspect": aspect}
+    zones = entries["zones"] if isinstance(entries.get("zones"), list) else []
+    try:
+        given = setup_from(
+            entries | ({"zones": [zone for zone in zones if not _is_kept(zone)]} if zones else {})
+        )
+        given = placed_setup(given, link.placement(setup, clip.size[0]).inverse(), aspect)
+        drawn = iter(given.zones)
+        merged = [
+            zone_entries(setup.zones[zone["index"]]) | {"name": zone.get("name")}
+            if _is_kept(zone)
+            else zone_entries(next(drawn))
+            for zone in zones
+        ]
+        given = replace(given, zones=setup_from({"zones": merged}).zones)
+        return _checked(
+            taking(rescaled(setup, given.scale) if "scale" in changes else setup, list(changes), given)
+        )
+    except IndexError:
+        raise Conflict("the zones have been changed in another tab") from None
+    except ValueError as error:
+        raise UserError(str(error)) from error
+
+
+def _checked(setup: Setup) -> Setup:
+    """Raises ValueError unless a project with this setup could be opened again."""
+    setup_from(entries_of(without(setup, OF_ITS_VIDEO)))
+    return setup

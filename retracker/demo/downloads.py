@@ -27,15 +27,16 @@ from retracker.results import TrackResult
 from retracker.results.measuring import Measurement, measure
 from retracker.results.review import write_stretches
 from retracker.study.errors import Conflict, NotFound, naming
-from retracker.study.project.clips import SessionClip
 from retracker.study.project.measuring import Measuring
 from retracker.study.project.session import Session, Work
 from retracker.study.project.session_results import result_of, tracked_result
+from retracker.study.setup.setups import IN_PIXELS, Setup, in_pixels, stated_in, without
 from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 # Downloads, the most common first.
 FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
+UNPLACED = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
 
 
@@ -61,12 +62,13 @@ def write_download(
     path = session.folder / f"{token_hex(8)}{FORMATS[kind].ending}"
     with naming(session.clip.path, session.clip.name):
         with session.lock:
-            clip, work, (result, known) = session.clip, session.work, result_of(session, session.points)
+            clip, work, setup = session.clip, session.work, trusted_setup(session)
+            result, known = result_of(session, session.points)
         result = replace(result, edges=edges)
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
-            measured = measured or work.ruler is not None or work.measuring != Measuring()
-            write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
+            measured = measured or bool(stated_in(session.setup)) or work.measuring != Measuring()
+            write_tracks_csv(path, with_gaps, measure_work(result, setup, work).columns if measured else None)
         elif FORMATS[kind].only_confident:
             write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
         elif kind == "review":
@@ -114,7 +116,7 @@ def write_mp4(
     painter.scene = replace(painter.scene, colours=colours, jumps=corrected)
     overlay: TrackPainter | AnglePainter = painter
     if work.measuring.angles:
-        overlay = AnglePainter(painter, measure_work(result, session.clip, work))
+        overlay = AnglePainter(painter, measure_work(result, trusted_setup(session), work))
     with VideoWriter(path, session.clip.fps, encoding=FOR_WATCHING) as writer:
         for t, frame in session.decode(span):
             drawn = with_square_pixels(overlay.draw(frame, t - span.start), session.clip.pixel_aspect)
@@ -124,25 +126,36 @@ def write_mp4(
 def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
     """The motion of these points, the origin's and the angles', in the chosen frames; None without any."""
     with session.lock:
-        clip, work = session.clip, session.work
+        setup, work = trusted_setup(session), session.work
         wanted = set(keys).union(work.measuring.followed, *work.measuring.angles, *work.measuring.distances)
         if not (present := [key for key in work.points if key in wanted]):
             return None
         result, _ = result_of(session, present)
-    return measure_work(result, clip, work)
+    return measure_work(result, setup, work)
 
 
-def measure_work(result: TrackResult, clip: SessionClip, work: Work) -> Measurement:
+def trusted_setup(session: Session) -> Setup:
+    """A video in which the setup could not be placed is measured in pixels."""
+    setup = session.placed_setup
+    if is_placed(session):
+        return setup
+    return replace(without(setup, IN_PIXELS), scale=in_pixels(float(session.clip.pixel_aspect)))
+
+
+def is_placed(session: Session) -> bool:
+    return session.link.holds(session.work.measuring.applied_to(session.setup))
+
+
+def unit_of(session: Session) -> str:
+    scale = trusted_setup(session).scale
+    return scale.unit if scale else "px"
+
+
+def measure_work(result: TrackResult, setup: Setup, work: Work) -> Measurement:
     """Measure some of a session's tracks as the user has chosen."""
-    chosen = work.measuring
-    scale = clip.scale(work.ruler)
+    angles, distances = work.measuring.angles, work.measuring.distances
     return measure(
-        result,
-        scale,
-        axes=chosen.axes,
-        smoothing=chosen.smoothing,
-        angles=chosen.angles,
-        distances=chosen.distances,
+        result, setup.scale, axes=setup.axes, smoothing=setup.smoothing, angles=angles, distances=distances
     )
 
 

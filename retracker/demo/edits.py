@@ -7,6 +7,7 @@ from retracker.study.errors import UserError
 from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.labelling import HIDDEN, Answer, exchange, label
 from retracker.study.project.points import checked_name
+from retracker.study.project.records import Chosen
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
 
@@ -34,19 +35,13 @@ def rename_point(session: Session, body: Json) -> None:
     session.rename(body["point"], checked_name(body.get("name")))
 
 
-def set_ruler(session: Session, body: Json) -> None:
-    """Without ``ends``, measure in px."""
-    if "ends" not in body:
-        return session.edit(ruler=None)
-    ends, length = positions(body["ends"]), body.get("length")
-    if len(ends) != 2 or type(length) not in (int, float):
-        raise UserError("expected two ends and their distance")
-    session.edit(ruler=session.clip.ruler(ends[0], ends[1], body["length"], str(body.get("unit"))))
-
-
-def set_measuring(session: Session, body: Json) -> None:
-    """Change those of the choices that the request names."""
-    session.edit(measuring=session.work.measuring.updated(body, session.points))
+def choose_frames(session: Session, body: Json) -> None:
+    """Set the ``first`` or the ``last`` frame, or both; null takes one back. It pushes the other one on."""
+    given = {end: None if body[end] is None else integer(body, end) for end in Chosen._fields if end in body}
+    first, last = session.work.chosen._replace(**given)
+    if len(given) == 1 and first is not None and last is not None and first > last:
+        first = last = given.get("first", given.get("last"))
+    session.choose_frames(Chosen(first, last))
 
 
 def mark_wrong(session: Session, body: Json) -> None:
@@ -109,9 +104,7 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("POST", "/points/fixed"): fix_point,
     ("PUT", "/points/{point:number}/fixed"): fix_point,
     ("DELETE", "/points/{point:number}/fixed"): lambda session, body: session.release(body["point"]),
-    ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
-    ("PUT", "/ruler"): set_ruler,
-    ("PUT", "/measuring"): set_measuring,
+    ("PUT", "/span"): choose_frames,
     ("POST", "/undo"): lambda session, _: session.revert("undo"),
     ("POST", "/redo"): lambda session, _: session.revert("redo"),
 }

@@ -8,24 +8,21 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from retracker.demo.autosave import Autosave
-from retracker.demo.cameras import Cameras
 from retracker.demo.importing import import_labels
 from retracker.demo.workspace import Workspace
 from retracker.media.files import spare_of
 from retracker.media.labels.formats.project import project_file
 from retracker.study.errors import UserError
 from retracker.study.project.clips import ListedVideo
-from retracker.study.project.descriptions import UNREADABLE
 from retracker.study.project.project_file import DETECTOR, Project
 from retracker.study.project.reviewed import restore_record
 from retracker.study.project.saved_study import copies_of, name_in, results_folder
 from retracker.study.project.session import Session
 from retracker.study.project.sources import MAX_VIDEOS, contents_of
 from retracker.study.project.store import rename_points
-from retracker.study.project.video_setups import VideoSetup
+from retracker.study.project.stored_work import UNREADABLE
 from retracker.study.results.following import follow_videos
-
-WITH_CAMERAS = 7  # the first version of projects whose videos share a setup
+from retracker.study.setup.links import SetupLink
 
 log = logging.getLogger(__name__)
 
@@ -126,8 +123,6 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
         project = Project(saved, str(saved))
         workspace.open_shared(project)
         missing = _open_study(workspace, project) if project.study else workspace.open_videos(project)[1]
-        if project.version < WITH_CAMERAS:
-            Cameras(workspace).unite_copies()
     except UNREADABLE as error:
         cause = error if isinstance(error, UserError) else f"{saved}: is damaged"
         raise ValueError(f"{cause}; to start without it, move it to another folder") from error
@@ -147,21 +142,20 @@ def _restore_from_copies(workspace: Workspace, saved: Path) -> list[Session]:
         with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
             for video in Project(copy, copy.name).videos():
                 _take_from_copy(workspace, video)
-    returned = [one for one in workspace.sessions if one.is_used and one not in used]
-    Cameras(workspace).catch_up(returned)
-    return returned
+    return [one for one in workspace.sessions if one.is_used and one not in used]
 
 
 def _open_study(workspace: Workspace, project: Project) -> list[str]:
-    """Give the videos their descriptions, and return the names of those that are missing."""
+    """Give the videos their records, and return the names of those that are missing."""
     workspace.renamed = project.renamed
     names = {one.video.name for one in workspace.sessions}
-    missing = []
+    videos, missing = project.videos(), []
     # Of identical videos, each first gets what was saved under its own name.
-    for video in sorted(project.videos(), key=lambda video: video.about["film"]["name"] not in names):
+    for video in sorted(videos, key=lambda video: video.video.name not in names):
         alike = (workspace.sessions[key] for key in workspace.keys_of(video))
         session = next((one for one in alike if not one.is_used), None) or _list_by_path(workspace, video)
-        if not (video.about["frames"] or video.about["measuring"]):  # it only fills the first video's place
+        if len(videos) == 1 and not (video.record.was_opened or video.record.link.key):
+            # It only fills the first video's place.
             continue
         if session is None:
             missing.append(video.video_name)
@@ -176,20 +170,20 @@ def _withhold_labels(workspace: Workspace, saved: Path) -> None:
     videos = Project(saved, str(saved)).videos()
     by_name = {one.video.name: one for one in workspace.sessions if not one.is_used}
     for video in videos:
-        successor = by_name.get(video.about["film"]["name"])
+        successor = by_name.get(video.video.name)
         if successor and not video.is_of(successor.video.path) and any(workspace.keys_of(video)):
             with suppress(UserError):  # only a video of which nothing is saved imports labels
-                workspace.store.set_setup(successor, VideoSetup())
+                workspace.store.set_link(successor, SetupLink())
 
 
 def _list_by_path(workspace: Workspace, video: Project) -> Session | None:
     """Add a saved video that lies outside the folder, if it is still there."""
-    path = Path(os.path.normpath(workspace.home / video.about["film"].get("path", "")))
+    path = Path(os.path.normpath(workspace.home / video.video.path))
     return _list(workspace, path, Path(path.name)) if video.is_of(path) else None
 
 
 def _take_from_copy(workspace: Workspace, video: Project) -> None:
-    alike = [one for one in workspace.sessions if one.video.num_bytes == video.num_bytes]
+    alike = [one for one in workspace.sessions if one.video.num_bytes == video.video.bytes]
     if alike and all(one.is_used for one in alike):
         return  # without hashing any
     key = next(workspace.keys_of(video), None)

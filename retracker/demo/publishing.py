@@ -6,7 +6,7 @@ from time import monotonic
 from weakref import WeakKeyDictionary
 
 from retracker.shell import FAILURES
-from retracker.study.project.descriptions import About, edits_hash
+from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.reviewed import ResultWriter, is_behind
 from retracker.study.project.saved_study import not_updated, result_name
 from retracker.study.project.session import Session
@@ -26,7 +26,7 @@ class Publisher:
         self._sessions = sessions
         self._results = results
         self._writer = writer
-        self._hashes: WeakKeyDictionary[Session, tuple[About | None, str]] = WeakKeyDictionary()
+        self._hashes: WeakKeyDictionary[Session, tuple[VideoRecord | None, str]] = WeakKeyDictionary()
         # The time of the next attempt, and why the last one failed.
         self._failures: WeakKeyDictionary[Session, tuple[float, str]] = WeakKeyDictionary()
         # What the last write has left. It stays behind if tracks are lost, and is not tried again and again.
@@ -77,25 +77,25 @@ class Publisher:
         return (is_uncounted and session.stored is not None) or self._is_behind(session)
 
     def _is_behind(self, session: Session) -> bool:
-        about = session.stored
+        record = session.stored
         hashed = self._hashes.get(session)
-        if hashed is None or hashed[0] is not about:
-            hashed = self._hashes[session] = about, edits_hash(about)
+        if hashed is None or hashed[0] is not record:
+            hashed = self._hashes[session] = record, edits_hash(record)
         return is_behind(*hashed, self._results.of(session.video.path), self._writer().former)
 
     def _write(self, session: Session, *, with_doubts: bool) -> None:
         if session.job.active:  # its end is an edit, too
             return
         name = result_name(session.video.path, self._results, (one.video.path for one in self._sessions))
-        about, writer = session.stored, self._writer()
+        record, writer = session.stored, self._writer()
         try:
             result = writer.write(session, name, with_doubts=with_doubts)
-            self._written[session] = (about, writer.scheme, result) if with_doubts else (about,)
+            self._written[session] = (record, writer.scheme, result) if with_doubts else (record,)
             self._failures.pop(session, None)
         except FAILURES as error:
             self._failures[session] = monotonic() + RETRY_S, not_updated(error)
         self._results.forget(name)
 
 
-def _num_positions(about: About | None) -> float:
-    return len(about["points"]) * (about["film"]["num_frames"] or 0) if about else float("inf")
+def _num_positions(record: VideoRecord | None) -> float:
+    return len(record.points) * (record.video.num_frames or 0) if record else float("inf")

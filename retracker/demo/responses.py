@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from http import HTTPStatus
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from retracker.demo.uploads import file_stem
 from retracker.study.errors import Conflict, MissingVideo, NotFound, UserError
 from retracker.study.project.points import packed_track
 from retracker.study.project.session import Session
+from retracker.study.setup.entries import ENTRIES, entries_of
+from retracker.study.setup.setups import OF_ITS_VIDEO, has_unit, is_shared, without
 
 STATUSES = {
     NotFound: HTTPStatus.NOT_FOUND,
@@ -48,11 +51,30 @@ def changes_json(session: Session, since: int) -> Json:
         "colours": colours_of(work),
         "changed": changed,
         "span": [work.span[0], work.span[-1]],
-        "ruler": work.ruler and work.ruler._asdict(),
-        "measuring": work.measuring.to_json(),
+        "chosen": work.chosen,
+        "measuring": measuring_json(session),
         "revision": session.revision,
         **{direction: bool(steps) for direction, steps in session.history.items()},
     }
+
+
+def measuring_json(session: Session) -> Json:
+    """The setup's entries in this video's pixels, its placing, and the angles and distances."""
+    work = session.work
+    setup, link = work.measuring.applied_to(session.setup), work.link
+    camera = {
+        "is_shared": is_shared(setup),
+        "follows": setup.follows_camera,
+        "has_background": setup.background is not None,
+        "state": link.state(setup),
+        "holds": link.holds(setup),
+        "is_due": link.is_due(setup),
+        "keeps_scale": link.placement(setup, None).keeps_scale,
+    }
+    placed = without(session.placed_setup, OF_ITS_VIDEO)
+    entries = entries_of(placed if has_unit(placed) else replace(placed, scale=None))
+    unstated: Json = {name: None for name in ENTRIES if name not in OF_ITS_VIDEO} | {"zones": []}
+    return work.measuring.to_json() | unstated | entries | {"camera": camera}
 
 
 def progress_of(session: Session, since: int = 0) -> Json:
@@ -77,6 +99,12 @@ async def error_response(_: Request, error: Exception) -> Response:
 
 
 def send_archive(path: Path, name: str, remarks: list[str]) -> Response:
-    """Send a file and delete it. The page shows the remarks."""
-    headers = {"retracker-remarks": json.dumps(remarks)}
-    return FileResponse(path, headers=headers, filename=name, background=BackgroundTask(path.unlink))
+    """Send a file and delete it."""
+    return FileResponse(
+        path, headers=remarks_header(remarks), filename=name, background=BackgroundTask(path.unlink)
+    )
+
+
+def remarks_header(remarks: list[str]) -> dict[str, str]:
+    """The page shows these after a download."""
+    return {"retracker-remarks": json.dumps(remarks)}

@@ -32,7 +32,15 @@ from retracker.demo.camera_routes import CameraRoutes
 from retracker.demo.cameras import Cameras
 from retracker.demo.curves import curves_json, fit_json
 from retracker.demo.deeplabcut_project import write_deeplabcut_project
-from retracker.demo.downloads import FORMATS, measure_points, write_download, write_plot
+from retracker.demo.downloads import (
+    FORMATS,
+    UNPLACED,
+    is_placed,
+    measure_points,
+    unit_of,
+    write_download,
+    write_plot,
+)
 from retracker.demo.edits import EDITS, Edit, set_labels
 from retracker.demo.folders import (
     new_home,
@@ -47,6 +55,7 @@ from retracker.demo.responses import (
     changes_json,
     error_response,
     progress_of,
+    remarks_header,
     send_and_delete,
     send_archive,
 )
@@ -108,6 +117,7 @@ class Demo:
         with ExitStack() as stack:
             self._open_workspace(stack)
             self.remarks = self._open_first()  # on what could not be opened
+            self._cameras.add_backgrounds(*self._sessions.setups)
             applies = self.detector_file is not None and self._open_first_detector(self.detector_file)
             shutdown = stack.pop_all()
         self._first = next((key for key, one in self._sessions.by_key.items() if not one.fault), None)
@@ -210,7 +220,7 @@ class Demo:
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
         routes += CameraRoutes(self._sessions, self._cameras).routes
-        return [*routes, *SummaryRoutes(self._workspace, self._cameras.placer, self._worker.spread).routes]
+        return [*routes, *SummaryRoutes(self._workspace, self._cameras, self._worker.spread).routes]
 
     def serve(self, listening: socket) -> None:
         """Serve on a listening socket until Ctrl-C, or until the terminal is closed."""
@@ -248,7 +258,9 @@ class Demo:
 
     def _add_upload(self, path: Path, name: str) -> str:
         self._sessions.check_room(1)
-        return self._sessions.insert(Session(self._workspace.kept(open_clip(path, name)), path.parent))
+        return self._sessions.insert(
+            Session(self._workspace.kept(open_clip(path, name)), path.parent, self._sessions.setups)
+        )
 
     async def upload(self, request: Request) -> Response:
         """Open a session for a video, or for a project with all that is in it."""
@@ -276,7 +288,7 @@ class Demo:
                 self._workspace.include_skeleton(session, result.edges)
         elif self.saved is not None:
             project, folder = Project(self.saved, self.saved.name), self.saved.parent
-            named = [folder / one.about["film"]["name"] for one in project.videos()]  # also in subfolders
+            named = [folder / one.video.name for one in project.videos()]  # also in subfolders
             _, remark = self._workspace.open_project(project, [*named, *videos_in(folder)])
         self._autosave = Autosave(self._workspace, self.project) if self.project else None
         return [remark] if remark else []
@@ -460,7 +472,7 @@ class Demo:
         session, keys = self._session(request), query_numbers(request, "points")[:MAX_CURVES]
         with session.lock:
             work, measurement = session.work, measure_points(session, keys)
-        reply = {"unit": session.clip.scale(work.ruler).unit, "first": work.span.start}
+        reply = {"unit": unit_of(session), "first": work.span.start}
         if measurement is None:
             return JSONResponse(reply | {"points": {}, "angles": []})
         quantity = request.query_params.get("quantity", "")
@@ -499,7 +511,9 @@ class Demo:
 
         if request.query_params.get("all") == "1":
             return self._download_all(kind, write)
-        return send_and_delete(write(session), session, f"_tracks{FORMATS[kind].ending}")
+        path = write(session)
+        remarks = remarks_header([UNPLACED] if kind == "csv" and not is_placed(session) else [])
+        return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}", remarks)
 
     def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:
         path, remarks = write_archive(self._workspace, kind, write)

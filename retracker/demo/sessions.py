@@ -12,6 +12,7 @@ from threading import Lock
 from retracker.study.errors import Conflict, NotFound
 from retracker.study.project.session import Session
 from retracker.study.project.sources import MAX_VIDEOS
+from retracker.study.setup.setups import Setup
 
 MAX_LOADED = 8  # of the videos that were asked for last
 MAX_PASSING = 2  # of those that are loaded in passing, as for an export
@@ -26,6 +27,7 @@ class Sessions:
         self._lock = Lock()
         self._sessions: OrderedDict[str, Session] = OrderedDict()  # the one that was used last comes last
         self._passing: deque[Session] = deque(maxlen=MAX_PASSING)
+        self.setups: dict[str, Setup] = {}  # by the keys that their links have
         self.by_key: dict[str, Session] = {}  # in the order of opening; it is replaced, and never changed
 
     def __contains__(self, key: object) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from math import isnan
 from secrets import token_urlsafe
 from typing import NamedTuple
@@ -12,6 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
+from retracker.demo.cameras import Cameras
 from retracker.demo.requests import Json, json_body, query_numbers
 from retracker.demo.workspace import Workspace
 from retracker.media.files import fingerprint
@@ -21,9 +23,9 @@ from retracker.media.video import read_frames
 from retracker.study.errors import NotFound, UserError, naming
 from retracker.study.project.session import Session
 from retracker.study.project.spreading import waiting_points
-from retracker.study.setup.placer import Placer
+from retracker.study.setup.entries import zone_entries
+from retracker.study.setup.links import SetupLink
 from retracker.study.setup.setups import Setup
-from retracker.study.setup.zones import zone_json
 from retracker.study.table.animal_paths import AnimalPath
 from retracker.study.table.recordings import Recording
 from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
@@ -32,6 +34,7 @@ from retracker.study.table.table_setups import PlacedSetup, TableSetups
 from retracker.visualize.tracks import animal_colours
 
 ARENA_PX = 360  # the longer side of the image below a path
+MAX_TABLES = 16  # whose visits and positions can be downloaded: each tab may show another
 MAX_JUMPS = 100  # of a video, that the page leads to
 
 
@@ -46,12 +49,12 @@ class Known(NamedTuple):
 class SummaryRoutes:
     """Measures the result files of a workspace, as the command does."""
 
-    def __init__(self, workspace: Workspace, placer: Placer, spread: Callable[[Session], None]) -> None:
+    def __init__(self, workspace: Workspace, cameras: Cameras, spread: Callable[[Session], None]) -> None:
         self._workspace = workspace
-        self._placer = placer
+        self._cameras = cameras
         self._spread = spread
         self._known: dict[str, Known] = {}  # by the keys of the sessions
-        # The latest table, under a key that no other site can guess: its positions are a plain download.
+        # The latest tables, under keys that no other site can guess: their positions are a plain download.
         self._latest: dict[str, Summary] = {}
         self.routes = [
             Route("/api/workspace/summary", self.summary, methods=["POST"]),
@@ -68,7 +71,7 @@ class SummaryRoutes:
         if not (isinstance(part, str | None) and isinstance(bin_s, int | float | None)):
             raise UserError("expected the name of a part, and a number of seconds as bin_s")
         try:
-            table = StudyTable(Setup(), part, bin_s)
+            table = StudyTable(part, bin_s)
         except (ValueError, OverflowError) as error:
             raise UserError(str(error)) from error
         lines = (json.dumps(message, separators=(",", ":")) + "\n" for message in self._measure(table))
@@ -79,10 +82,14 @@ class SummaryRoutes:
         try:
             remarks = self._start_spreading()
             videos = self._workspace.study_videos()
-            setups = TableSetups(Setup(), videos.values(), self._placer)
+            setups = TableSetups(Setup(), videos.values(), self._cameras.placer)
             for done, (key, video) in enumerate(videos.items(), 1):
                 message: Json = {"done": done, "total": len(videos)}
                 with table.noting_failure(video.name):
+                    if video.result is not None and key in self._workspace.sessions:
+                        self._cameras.place(
+                            self._workspace.sessions.by_key[key]
+                        )  # which stores what is found
                     placed = setup_of(video, setups)
                     known = self._measure_video(table, key, video, placed)
                     table.add(video.name, video, placed, known.measured)
@@ -96,7 +103,7 @@ class SummaryRoutes:
             yield {"error": str(error)}
             return
         key = token_urlsafe(12)
-        self._latest = {key: summary}
+        self._latest = dict([*self._latest.items(), (key, summary)][-MAX_TABLES:])
         yield {
             "columns": list(summary.rows[0]),
             "rows": [
@@ -112,7 +119,13 @@ class SummaryRoutes:
 
     def _measure_video(self, table: StudyTable, key: str, video: StudyVideo, placed: PlacedSetup) -> Known:
         """Measure only what has changed: people go back and forth between the table and its outliers."""
-        inputs = video, video.result and fingerprint([video.result]), placed, table.part, table.bin_s
+        inputs = (
+            _without_link(video),
+            video.result and fingerprint([video.result]),
+            placed,
+            table.part,
+            table.bin_s,
+        )
         known = self._known.get(key)
         if known is None or known.inputs != inputs:
             measured, recording, followed = table.measure(video.name, video, placed)
@@ -157,6 +170,11 @@ class SummaryRoutes:
         return Response(cv2.imencode(".jpg", image)[1].tobytes(), headers=cached, media_type="image/jpeg")
 
 
+def _without_link(video: StudyVideo) -> StudyVideo:
+    """A placement that has been stored since the last table changes no number."""
+    return video._replace(record=video.record and replace(video.record, link=SetupLink()))
+
+
 def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
     """Describe a video's paths and zones. The paths are in square pixels."""
     size = recording.tracks.size or (ARENA_PX, ARENA_PX)
@@ -167,8 +185,9 @@ def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
         "pixel_aspect": recording.scale.pixel_aspect,
         "first": frame_numbers(recording.tracks)[recording.rows][0],
         "parts": list(dict.fromkeys(part for parts in recording.animals.values() for part in parts)),
-        "zones": list(map(zone_json, recording.setup.zones)),
-        "arena": recording.setup.arena and zone_json(recording.setup.arena),
+        "is_placed": recording.is_placed,
+        "zones": list(map(zone_entries, recording.setup.zones)),
+        "arena": recording.setup.arena and zone_entries(recording.setup.arena),
         "paths": [
             {"colour": colours.get(animal), "line": _svg_path(path, max(size) / ARENA_PX)}
             for animal, path in followed.items()

@@ -88,7 +88,7 @@ class Workspace:
 
     def add_video(self, video: SessionClip | ListedVideo) -> str:
         with self.sessions.new_folder() as folder:
-            return self.sessions.insert(Session(video, folder))
+            return self.sessions.insert(Session(video, folder, self.sessions.setups))
 
     def kept(self, upload: SessionClip) -> SessionClip:
         """Move an uploaded video home, as its labels are of no use without it."""
@@ -207,7 +207,7 @@ class Workspace:
             video = StudyVideo.of(name, path, one.stored, self.work_done(one), self.results, failure)
             video = video._replace(failure=video.failure and (failure or self.failure_of(one)))
             if is_filmed(path, self.results):
-                videos[key] = video.with_analysis(foreign.of(path))
+                videos[key] = video.with_analysis(foreign.of(path)).with_setup(self.sessions.setups)
         return videos
 
     def other_results(self) -> dict[str, str]:
@@ -219,9 +219,9 @@ class Workspace:
         return causes | self._foreign_results().left_out(has_videos=True)
 
     def _foreign_results(self) -> ForeignResults:
-        about = {one.video.path: one.stored for one in self.sessions}
-        videos = [video for video in about if is_filmed(video, self.results)]
-        return ForeignResults(self.home, videos, tracked_videos(about, self.results))
+        records = {one.video.path: one.stored for one in self.sessions}
+        videos = [video for video in records if is_filmed(video, self.results)]
+        return ForeignResults(self.home, videos, tracked_videos(records, self.results))
 
     def _writer(self) -> ResultWriter:
         return ResultWriter(self.results.folder, self.scheme, self.renamed, self.store)
@@ -372,8 +372,8 @@ class Workspace:
     def keys_of(self, video: Project) -> Iterator[str]:
         """Those of the open videos that are a project's file; a namesake comes before other copies."""
         sessions = self.sessions.by_key
-        keys = [key for key, one in sessions.items() if one.video.num_bytes == video.num_bytes]
-        keys.sort(key=lambda key: sessions[key].video.name != video.about["film"]["name"])
+        keys = [key for key, one in sessions.items() if one.video.num_bytes == video.video.bytes]
+        keys.sort(key=lambda key: sessions[key].video.name != video.video.name)
         return (key for key in keys if video.is_of(sessions[key].video.path))
 
     def open_shared(self, project: Project) -> None:
@@ -391,14 +391,14 @@ class Workspace:
                 video.restore(self.sessions[key])
                 return key
         with self.sessions.new_folder() as folder:
-            name = video.about["film"]["name"]
+            name = video.video.name
             namesakes_first = sorted(nearby, key=lambda path: not f"/{path.as_posix()}".endswith(f"/{name}"))
             if path := next(filter(video.is_of, namesakes_first), None):
                 clip = open_clip(path.resolve(), name if path.name == Path(name).name else path.name)
             else:
                 path = video.extract_video(folder, (one.video.path for one in self.sessions))
                 clip = self.kept(open_clip(with_suffix(path, video.video_name), video.video_name))
-            session = Session(clip, folder)
+            session = Session(clip, folder, self.sessions.setups)
             video.restore(session)
             return self.sessions.insert(session)
 
@@ -410,5 +410,5 @@ def _loaded(sessions: Iterable[Session]) -> Iterator[Session]:
             session.load()
         if session.is_loaded or not session.fault:
             yield session
-        elif session.stored and session.stored["points"]:
+        elif session.stored and session.stored.points:
             yield without_tracks(session)

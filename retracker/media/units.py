@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import atan2, cos, degrees, hypot, isfinite, radians, sin
 from numbers import Integral
 from typing import Any, NamedTuple
@@ -39,11 +39,13 @@ class Scale:
         unit_per_px: The height of a pixel.
         unit: One of px, µm, mm, cm, m, km, in and ft.
         pixel_aspect: The width of a pixel divided by its height.
+        ends: The two positions (x, y) between which it was measured, if these are known.
     """
 
     unit_per_px: float
     unit: str
     pixel_aspect: float = 1.0
+    ends: tuple[tuple[float, float], ...] | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if self.unit not in UNITS:
@@ -59,7 +61,8 @@ class Scale:
         distance = hypot((end[0] - start[0]) * pixel_aspect, end[1] - start[1])
         if distance < 1:
             raise ValueError(f"scale: expected two places that are at least 1 px apart, got {distance:g} px")
-        return Scale(unit_per_px=length / distance, unit=unit, pixel_aspect=pixel_aspect)
+        ends = tuple((float(xy[0]), float(xy[1])) for xy in (start, end))
+        return Scale(unit_per_px=length / distance, unit=unit, pixel_aspect=pixel_aspect, ends=ends)
 
 
 @dataclass(frozen=True, kw_only=True)

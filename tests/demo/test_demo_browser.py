@@ -279,7 +279,9 @@ def test_typing_a_unit_chooses_it(page):
         page.mouse.click(*on_screen(page, x, 80))
     press(page, "3", "Tab", "c", "m", "Enter")
     wait(page, "#measure:has-text('Change scale')")
-    assert page.request.get(page.url.replace("#", "api/sessions/")).json()["ruler"]["unit"] == "cm"
+    assert (
+        page.request.get(page.url.replace("#", "api/sessions/")).json()["measuring"]["scale"]["unit"] == "cm"
+    )
 
 
 def test_axes_a_rate_and_a_wrong_stretch_change_the_plotted_numbers(page, tmp_path):

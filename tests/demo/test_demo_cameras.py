@@ -1,9 +1,12 @@
 """The videos of a camera share one setup, which is placed in each of them."""
 
+import csv
 import json
 import zipfile
 from contextlib import contextmanager
-from shutil import copytree
+from dataclasses import replace
+from math import isnan
+from shutil import copytree, rmtree
 
 import cv2
 import numpy as np
@@ -14,6 +17,7 @@ from test_demo_summary import Study, walk  # noqa: F401
 
 import retracker
 from retracker.__main__ import main
+from retracker.media.files import sample_of
 from retracker.media.video import write_video
 
 # ruff: noqa: F811 -- the fixtures are arguments, too
@@ -23,11 +27,20 @@ ZONE = {"name": "nest", "centre": [160, 120], "radius": 42}
 RULER = {"ends": [[2, 20], [302, 20]], "length": 30, "unit": "cm"}
 SAME, BUMPED, SMALL, OTHER = 1, 2, 3, 4
 TIME = "time_in_nest_s"
+TIMES = pytest.approx([0.8] * 4 + [None])
 
 
 def room(seed):
     noise = np.random.default_rng(seed).uniform(0, 255, (HEIGHT // 8, (WIDTH + BUMP) // 8, 3))
     return cv2.resize(noise, None, fx=8, fy=8, interpolation=cv2.INTER_CUBIC).clip(0, 255).astype(np.uint8)
+
+
+def walk_through(shift, zoom):
+    xy = zoom * torch.tensor([[[x + end - shift, 120.0] for end in (15, -15)] for x in range(125, 325, 10)])
+    visible = torch.ones(20, 2, dtype=torch.bool)
+    about = {"names": ("nose", "tail"), "individuals": ("", ""), "fps": 10.0}
+    size = round(zoom * HEIGHT), round(zoom * WIDTH)
+    return retracker.TrackResult(tracks=xy, visible=visible, confidence=0.95 * visible, size=size, **about)
 
 
 @pytest.fixture(scope="module")
@@ -39,13 +52,7 @@ def filmed(tmp_path_factory):
         image = room(seed)[:, shift : shift + WIDTH] // 2 + n
         image = cv2.resize(image, None, fx=zoom, fy=zoom, interpolation=cv2.INTER_AREA)
         write_video(folder / f"{n}.mp4", [torch.from_numpy(image).permute(2, 0, 1)] * 20, 10)
-        xy = zoom * torch.tensor(
-            [[[x + end - shift, 120.0] for end in (15, -15)] for x in range(125, 325, 10)]
-        )
-        visible = torch.ones(20, 2, dtype=torch.bool)
-        about = {"names": ("nose", "tail"), "individuals": ("", ""), "fps": 10.0}
-        result = retracker.TrackResult(tracks=xy, visible=visible, confidence=0.95 * visible, **about)
-        result.save(folder / f"tracks/{n}_tracks.npz", video=folder / f"{n}.mp4")
+        walk_through(shift, zoom).save(folder / f"tracks/{n}_tracks.npz", video=folder / f"{n}.mp4")
     return folder
 
 
@@ -84,17 +91,94 @@ def nest(study, n):
 
 
 def numbers(study, heading):
-    return list(map(float, study.column(heading)))
+    return [float(cell) if cell else None for cell in study.column(heading)]
+
+
+def times_of(summary):
+    return [None if isnan(row[TIME]) else row[TIME] for row in summary.rows]
+
+
+def stored(folder):
+    with zipfile.ZipFile(folder / "labels.retracker") as archive:
+        return json.loads(archive.read("project.json"))
 
 
 def test_a_bump_and_a_smaller_copy_change_no_number(study):
-    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
-    assert numbers(study, "distance_cm") == pytest.approx([19] * 5, rel=0.01)
+    assert numbers(study, TIME) == TIMES
+    assert numbers(study, "distance_cm") == [pytest.approx(19, rel=0.01)] * 4 + [None]
 
 
 def test_the_notes_say_where_the_setup_has_moved_and_where_it_is_lost(study):
-    moved, lost = study.table()["notes"]
-    assert "has moved or has another size in 2 videos (2.mp4, 3.mp4)" in moved and "placed in 4.mp4" in lost
+    moved, resized, lost, empty = study.table()["notes"]
+    assert "camera has moved in 2.mp4" in moved and "another size in 3.mp4" in resized
+    assert "placed in 4.mp4" in lost and "left empty in 4.mp4" in empty
+
+
+def test_a_setup_is_stored_once_and_the_table_stores_where_it_lies(study, folder):
+    study.table()
+    study.ask(0, "POST", "/camera/place")  # which is answered after saving
+    project = stored(folder)
+    [(key, setup)] = project["setups"].items()
+    links = [video["setup"] for video in (project, *project["others"])]
+    assert setup["zones"] == [ZONE] and json.dumps(project).count("nest") == 1
+    assert [link["key"] for link in links] == [key] * 5
+    assert [link["found"]["finding"] for link in links] == ["unmoved", "unmoved", "moved", "unmoved", "lost"]
+
+
+def test_a_video_that_is_not_placed_has_only_the_numbers_that_need_no_setup(study, folder):
+    summary = retracker.summarise(folder)
+    known = {
+        heading
+        for heading, cell in summary.rows[OTHER].items()
+        if isinstance(cell, float) and not isnan(cell)
+    }
+    assert known == {"duration_s", "measured_s", "missing_percent", "doubtful_percent", "leaps"}
+    assert "4.mp4" not in "".join(summary.visits_text())
+    assert all(",,,cm," in line for line in "".join(summary.positions_text()).splitlines() if "4.mp4" in line)
+    download = study.client.get(f"{study.urls[OTHER]}/download/csv")
+    assert "x_px" in download.text and "could not be placed" in download.headers["retracker-remarks"]
+
+
+def test_confirming_gives_the_numbers_until_it_is_undone(study, folder):
+    study.ask(OTHER, "POST", "/camera/confirm")
+    assert numbers(study, TIME) == times_of(retracker.summarise(folder)) == pytest.approx([0.8] * 5)
+    study.ask(OTHER, "POST", "/undo")
+    assert numbers(study, TIME) == TIMES
+
+
+@pytest.mark.usefixtures("study")
+@pytest.mark.parametrize(("names", "last"), [([], "0.8"), (["study/4.mp4"], "0.8"), (["1.mp4"], "")])
+def test_the_command_confirms_with_one_option(folder, tmp_path, names, last):
+    assert main(["measure", str(folder), "--out", str(tmp_path), "--confirm-setup", *names]) == 0
+    rows = csv.DictReader((tmp_path / "study_summary.csv").read_text().splitlines())
+    assert [row[TIME] for row in rows] == ["0.8"] * 4 + [last]
+
+
+def test_an_unknown_video_cannot_be_confirmed(folder):
+    with pytest.raises(ValueError, match="9.mp4: cannot be confirmed"):
+        retracker.summarise(folder, confirmed=["9.mp4"])
+
+
+def test_drawing_in_a_video_that_is_not_placed_cannot_spoil_the_others(study):
+    reply = study.client.put(f"{study.urls[OTHER]}/measuring", json={"zones": [ZONE | {"radius": 9}]})
+    assert (reply.status_code, nest(study, 0)) == (409, [160, 120, 42])
+
+
+def test_the_others_are_placed_although_the_first_video_has_left_the_folder(start, folder, tmp_path):
+    with start() as study:
+        set_up(study)
+    (folder / "0.mp4").rename(tmp_path / "0.mp4")
+    rmtree(folder / "tracks/.retracker/placing")
+    assert times_of(retracker.summarise(folder)) == pytest.approx([0.8] * 3 + [None])
+    with start() as study:
+        assert numbers(study, TIME) == pytest.approx([0.8] * 3 + [None])
+
+
+def test_an_older_download_does_not_replace_the_setup_that_is_open(study):
+    saved = study.client.post(f"{study.urls[0]}/project", json={"settings": {}}).content
+    study.ask(0, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
+    opened = study.client.post("/api/sessions?name=old.retracker", content=saved).raise_for_status().json()
+    assert (opened["measuring"]["zones"], nest(study, 0)) == ([ZONE], [160, 120, 30])
 
 
 def test_the_app_and_the_command_agree_whether_or_not_a_video_was_opened(study, folder):
@@ -114,7 +198,9 @@ def test_a_ruler_that_is_placed_outside_the_frame_is_saved_and_opened(start):
         set_up(study)
         study.ask(BUMPED, "POST", "/camera/place")
     with start() as study:
-        assert study.ask(BUMPED, "GET", "")["ruler"]["start"] == pytest.approx([2 - BUMP, 20], abs=1)
+        assert study.ask(BUMPED, "GET", "")["measuring"]["scale"]["ends"][0] == pytest.approx(
+            [2 - BUMP, 20], abs=1
+        )
 
 
 def test_a_change_in_a_moved_video_reaches_all_and_is_undone_in_all(study):
@@ -137,7 +223,7 @@ def test_neither_a_change_nor_sharing_again_destroys_a_repair(study):
 def test_switching_placing_on_in_another_video_starts_from_the_first_one(study):
     study.ask(0, "PUT", "/camera/placing", on=False)
     study.ask(BUMPED, "PUT", "/camera/placing", on=True)
-    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
+    assert numbers(study, TIME) == TIMES
 
 
 def test_a_setup_that_is_dragged_before_it_is_placed_stays_there(study):
@@ -147,7 +233,7 @@ def test_a_setup_that_is_dragged_before_it_is_placed_stays_there(study):
 
 def test_the_others_are_placed_although_the_first_video_has_stopped_sharing(study):
     study.ask(0, "DELETE", "/camera")
-    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
+    assert numbers(study, TIME) == TIMES
 
 
 def test_a_drag_can_be_undone_after_a_change_in_another_video(study):
@@ -159,12 +245,48 @@ def test_a_drag_can_be_undone_after_a_change_in_another_video(study):
 
 
 @pytest.mark.usefixtures("study")
-def test_a_stated_setup_is_not_said_to_have_followed(folder):
+def test_a_stated_setup_that_names_no_video_is_of_the_most_usual_one(folder):
     setup = retracker.Setup(
         scale=retracker.Scale(unit_per_px=1.0, unit="mm"), zones=[retracker.Circle(**ZONE)]
     )
-    [note] = retracker.summarise(folder, setup).notes
+    summary = retracker.summarise(folder, setup)
+    assert times_of(summary) == TIMES and "taken to be of 0.mp4" in summary.notes[-1]
+    [note] = retracker.summarise(folder, replace(setup, follows_camera=False)).notes
     assert "one frame size" in note
+
+
+def test_a_scale_holds_for_videos_that_each_show_another_scene(folder):
+    for n in (SAME, BUMPED, SMALL):
+        (folder / f"{n}.mp4").unlink()
+        (folder / f"tracks/{n}_tracks.npz").unlink()
+    summary = retracker.summarise(folder, retracker.Setup(scale=retracker.Scale(unit_per_px=0.1, unit="cm")))
+    assert [row["distance_cm"] for row in summary.rows] == pytest.approx([19, 19])
+    assert "different scenes" in summary.notes[0]
+
+
+def test_zones_that_a_video_does_not_show_are_named(folder):
+    strip = retracker.Polygon("strip", [(0, 0), (2 * BUMP, 0), (2 * BUMP, HEIGHT), (0, HEIGHT)])
+    zones = [retracker.Circle("nest", (8, 100), 8), retracker.Circle("corner", (WIDTH - 30, 0), 25), strip]
+    summary = retracker.summarise(folder, retracker.Setup(zones=zones, video="0.mp4"))
+    assert times_of(summary) == [0, 0, None, 0, None]
+    assert [note for note in summary.notes if "outside" in note] == [
+        "In 2.mp4, a zone lies outside the frame, and has no numbers: nest.",
+        "In 2.mp4, a zone lies partly outside the frame, where the animal is not seen: strip.",
+    ]
+
+
+def test_a_bump_in_the_middle_empties_the_zones_but_not_a_distance(tmp_path):
+    frames = [
+        torch.from_numpy(room(0)[:, shift : shift + WIDTH]).permute(2, 0, 1)
+        for shift in [0] * 12 + [BUMP] * 8
+    ]
+    write_video(tmp_path / "a.mp4", frames, 10)
+    walk_through(0, 1).save(tmp_path / "tracks/a_tracks.npz", video=tmp_path / "a.mp4")
+    in_cm = retracker.Setup(scale=retracker.Scale(unit_per_px=0.1, unit="cm"))
+    summary = retracker.summarise(tmp_path, in_cm)
+    assert summary.rows[0]["distance_cm"] == pytest.approx(19)
+    assert summary.notes == ["The camera or the box moves in the middle of a.mp4."]
+    assert times_of(retracker.summarise(tmp_path, replace(in_cm, zones=[retracker.Circle(**ZONE)]))) == [None]
 
 
 def test_a_drag_that_shrinks_the_ruler_to_nothing_is_refused(study):
@@ -207,13 +329,64 @@ def test_a_video_that_was_away_gets_what_has_changed(start, folder, tmp_path):
         assert nest(study, SAME) == [160, 120, 30]
 
 
-def as_of_0_7_0(project, zones):
-    with zipfile.ZipFile(project) as archive:
-        about = json.loads(archive.read("project.json"))
-    for video in (about, *about["others"]):
-        video["measuring"] = {"axes": None, "smoothing": None, "angles": [], "fps": None, "zones": zones}
+def rewrite_as_older(project, version, setups):
+    """Give each video the ``ruler`` and the ``measuring`` that releases up to 0.8.0 have stored."""
+    about = stored(project.parent)
+    del about["setups"]
+    for video, (ruler, measuring) in zip((about, *about["others"]), setups, strict=True):
+        del video["setup"], video["chosen"]
+        frames = video["film"]["num_frames"] and [0, video["film"]["num_frames"] - 1]
+        video |= {"ruler": ruler, "measuring": measuring, "frames": frames}
     with zipfile.ZipFile(project, "w") as archive:
-        archive.writestr("project.json", json.dumps(about | {"version": 6}))
+        archive.writestr("project.json", json.dumps(about | {"version": version}))
+
+
+def as_of_0_7_0(project, zones):
+    measuring = {"axes": None, "smoothing": None, "angles": [], "fps": None, "zones": zones}
+    rewrite_as_older(project, 6, [(None, measuring)] * 5)
+
+
+def as_of_0_8_0(folder):
+    """The third video has been placed, the fourth waits, and the last was dragged by 50 pixels."""
+    camera = {"key": "abc", "picture": sample_of(folder / "0.mp4"), "height": HEIGHT, "follows": True}
+    placings = [
+        ("unmoved", 1, 0, 0),
+        ("unmoved", 1, 0, 0),
+        ("moved", 1, -BUMP, 0),
+        ("waiting", 0.5, 0, 0),
+        ("lost", 1, 0, 50),
+    ]
+    setups = []
+    for placing, zoom, found, dragged in placings:
+        x = found + dragged
+        ruler = {
+            "start": [2 * zoom + x, 20 * zoom],
+            "end": [302 * zoom + x, 20 * zoom],
+            "length": 30,
+            "unit": "cm",
+        }
+        zone = {"name": "nest", "centre": [160 * zoom + x, 120 * zoom], "radius": 42 * zoom}
+        own = camera | {"placing": placing, "found": [zoom, 0, found, 0], "dragged": [1, 0, dragged, 0]}
+        setups.append((ruler, {"zones": [zone], "trial": {"start_s": None, "duration_s": 9}, "camera": own}))
+    rewrite_as_older(folder / "labels.retracker", 7, setups)
+
+
+@pytest.mark.parametrize("has_first", [True, False], ids=["whole", "without its first video"])
+def test_a_study_of_0_8_0_opens_as_one_setup_with_its_repairs(start, folder, tmp_path, has_first):
+    with start() as study:
+        set_up(study)
+    as_of_0_8_0(folder)
+    if not has_first:
+        (folder / "0.mp4").rename(tmp_path / "0.mp4")
+    before = retracker.summarise(folder)
+    assert [row["latency_to_nest_s"] for row in before.rows][-4:] == pytest.approx([0, 0, 0, 0.5])
+    assert [row["distance_cm"] for row in before.rows][-4:] == pytest.approx([19] * 4, rel=0.01)
+    with start() as study:
+        assert study.table()["csv"] == before.text
+        study.ask(0, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
+        assert nest(study, -1) == [210, 120, 30]
+    [setup] = stored(folder)["setups"].values()
+    assert setup["background"] and setup["trial"] == {"start_s": "in_arena", "duration_s": 9}
 
 
 def test_equal_copies_of_0_7_0_become_one_setup_and_stay_where_they_are(start, folder):
@@ -254,24 +427,37 @@ def test_a_saved_setup_gives_the_apps_numbers_without_the_project(study, filmed,
     (tmp_path / "setup.yaml").write_bytes(study.client.get(f"{study.urls[0]}/camera/file").content)
     plain = copytree(filmed, tmp_path / "plain")
     assert main(["measure", str(plain), "--setup", str(tmp_path / "setup.yaml"), "--out", str(tmp_path)]) == 0
-    written = (tmp_path / "plain_summary.csv").read_text().splitlines()
-    for ours, theirs in zip(written[1:], study.table()["csv"].splitlines()[1:], strict=True):
-        # A moved video is matched near the ends of the ruler only in the app.
-        assert [float(cell) for cell in ours.split(",")[4:]] == pytest.approx(
-            [float(cell) for cell in theirs.split(",")[4:]], rel=0.01
-        )
+    assert (tmp_path / "plain_summary.csv").read_bytes().decode() == study.table()["csv"]
 
 
-def test_a_saved_setup_finds_its_renamed_video_and_refuses_a_namesake(folder, tmp_path):
+def test_a_saved_setup_needs_its_video_no_longer(folder, tmp_path):
     retracker.save_setup(
         retracker.Setup(zones=[retracker.Circle(**ZONE)], video=folder / "0.mp4"), tmp_path / "s.yaml"
     )
-    (folder / "0.mp4").rename(folder / "first.mp4")
-    rows = retracker.summarise(folder, retracker.read_setup(tmp_path / "s.yaml")).rows
-    assert [row[TIME] for row in rows] == pytest.approx([0.8] * 5)
+    (folder / "tracks/0_tracks.npz").unlink()
+    (folder / "2.mp4").replace(folder / "0.mp4")
+    summary = retracker.summarise(folder, retracker.read_setup(tmp_path / "s.yaml"))
+    assert times_of(summary) == pytest.approx([0.8] * 3 + [None])
+
+
+def test_a_setup_without_a_background_finds_its_renamed_video_and_refuses_a_namesake(folder):
+    setup = retracker.Setup(
+        zones=[retracker.Circle(**ZONE)], video="0.mp4", video_sample=sample_of(folder / "0.mp4")
+    )
+    (folder / "0.mp4").rename(folder / "00.mp4")
+    assert times_of(retracker.summarise(folder, setup)) == TIMES
     (folder / "2.mp4").rename(folder / "0.mp4")
     with pytest.raises(ValueError, match="is another file than the video in which the setup was made"):
-        retracker.summarise(folder, retracker.read_setup(tmp_path / "s.yaml"))
+        retracker.summarise(folder, setup)
+
+
+@pytest.mark.parametrize("name", ["day1/2.mp4", "2.mp4"])
+def test_a_namesake_in_another_folder_does_not_stand_in_for_the_video_of_a_setup(folder, name):
+    (folder / "day2").mkdir()
+    (folder / "2.mp4").rename(folder / "day2/2.mp4")
+    (folder / "setup.yaml").write_text(f"video: {name}\nzones: [{json.dumps(ZONE)}]")
+    with pytest.raises(ValueError, match="2.mp4: the video in which the setup was made is not found"):
+        retracker.summarise(folder, retracker.read_setup(folder / "setup.yaml"))
 
 
 def test_a_setup_whose_video_is_gone_is_refused(folder):

@@ -387,7 +387,7 @@ def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(open_p
     detected.correct(2, 5, [50, 60])
     before, project = detected.tracks(), saved_project(detected)
     with zipfile.ZipFile(project) as archive:
-        assert json.loads(archive.read("project.json"))["version"] == 3
+        assert "detector" not in json.loads(archive.read("project.json"))
     [frame] = read_labelled_frames([project]).frames
     assert (frame.frame, frame.points.tolist()) == (5, [[[50, 60]]])
     again = open_page(project)

@@ -145,7 +145,7 @@ def test_slow_motion_is_timed_by_the_rate_that_its_file_notes(open_page, tmp_pat
         ("/measuring", {"fps": 0}, "positive number of frames per second"),
         ("/measuring", {"fps": "fast"}, "fps: expected a number"),
         ("/measuring", {"smoothing": 2.5}, "frames from 3 to 301"),
-        ("/measuring", {"axes": {"origin": [1, 2]}}, "expected axes with origin, tilt"),
+        ("/measuring", {"axes": {"tilt": 1}}, "axes: expected origin"),
         ("/measuring", {"axes": AXES | {"origin": 9}}, "origin: there is no point 9"),
         ("/measuring", {"angles": [[1, 9]]}, "two or three different points"),
         ("/points/1/wrong", {"stretches": [[2, 6]]}, "frame of 0 to 5"),

@@ -226,7 +226,9 @@ def save(page):
 
 
 def work_of(state):
-    return [state[name] for name in ("num_frames", "order", "changed", "span", "ruler")]
+    return [state[name] for name in ("num_frames", "order", "changed", "span")] + [
+        state["measuring"] | {"camera": None}
+    ]
 
 
 def test_a_project_brings_back_all_that_was_done(page, save, tmp_path):
@@ -261,12 +263,12 @@ def test_what_is_no_project_is_refused(client, save):
         return target.getvalue()
 
     project, no_query = save(video=True), [{"id": n, "name": "", "hue": 0, "anchors": []} for n in (1, 2)]
-    damaged = [project[: len(project) // 2], b"PK\x03\x04" + bytes(100), changed(frames=[3, 99])]
+    damaged = [project[: len(project) // 2], b"PK\x03\x04" + bytes(100), changed(chosen=[3, 99])]
     for content in damaged + [changed(points=points) for points in ([{}], 7, no_query)]:
         refused(upload(client, content), 400, "is no project of ReTracker, or is damaged")
     refused(upload(client, changed(version=99)), 400, "saved by a newer ReTracker (version 99")
-    ruler = {"start": [5, 5], "end": [5, 5], "length": 1, "unit": "m"}
-    refused(upload(client, changed(ruler=ruler)), 400, "is damaged")
+    scale = {"ends": [[5, 5], [5, 5]], "length": 1, "unit": "m"}
+    refused(upload(client, changed(setups={"a": {"scale": scale}})), 400, "is damaged")
 
 
 def test_scripts_are_served_as_such_whatever_the_system_calls_them(connect):

@@ -355,10 +355,10 @@ def test_an_export_in_two_units_says_so(app):
 def test_a_scale_reaches_the_videos_of_the_same_size(start, folder, clip):
     copyfile(clip, folder / "bö/street.mp4")
     with start(folder) as app:
-        ruler = app.ask(0, "PUT", "/ruler", **RULER).json()["ruler"]
+        ruler = app.ask(0, "PUT", "/ruler", **RULER).json()["measuring"]["scale"]
         app.ask(0, "POST", "/camera", apply=True)
     with start(folder) as app:
-        assert [app.ask(n).json()["ruler"] for n in range(3)] == [ruler, ruler, None]
+        assert [app.ask(n).json()["measuring"]["scale"] for n in range(3)] == [ruler, ruler, None]
 
 
 def test_a_video_without_a_scale_or_axes_has_nothing_for_the_others(app):

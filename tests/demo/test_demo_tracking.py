@@ -15,6 +15,7 @@ from retracker.results import read_tracks
 from retracker.study.errors import UserError
 from retracker.study.project.clips import FrameCache, open_clip
 from retracker.study.project.job import Job
+from retracker.study.project.records import Chosen
 from retracker.study.project.session import Session
 from retracker.tracking.video import correct, track
 
@@ -207,7 +208,12 @@ def test_a_known_length_gives_speeds_and_paths(page):
     for t in WHOLE[1:]:
         page.correct(1, t, [10 + 16 * t, 32])
     assert page.ask("GET", "/motion?points=1&quantity=speed")["points"]["1"]["speed"] == [128] * 6
-    assert page.ask("PUT", "/ruler", ends=[[10, 10], [74, 10]], length=2, unit="m")["ruler"]["length"] == 2
+    assert (
+        page.ask("PUT", "/ruler", ends=[[10, 10], [74, 10]], length=2, unit="m")["measuring"]["scale"][
+            "length"
+        ]
+        == 2
+    )
     motion = page.ask("GET", "/motion?quantity=speed&points=1,2,99," + "9" * 5000)
     moving, resting = motion["points"].values()
     assert (motion["unit"], moving["speed"], resting["speed"]) == ("m", [4] * 6, [None] * 6)
@@ -218,7 +224,7 @@ def test_a_known_length_gives_speeds_and_paths(page):
     assert "time,x_m,y_m,path_m,speed_m_per_s,vx_m_per_s," in header and header.endswith(",name")
     assert "0.0,0.3125,2,0,4,4," in first and second.split(",")[7:11] == ["0.15625", "2.84375", "0", ""]
     assert page.tracks("csv").names == page.tracks().names == ("", "=knee")
-    assert [page.ask("POST", "/undo")["ruler"] is None for _ in range(2)] == [False, True]
+    assert [page.ask("POST", "/undo")["measuring"]["scale"] is None for _ in range(2)] == [False, True]
     assert page.ask("GET", "/motion?points=")["unit"] == "px"
 
 
@@ -281,7 +287,7 @@ def test_a_video_with_fewer_frames_than_packets_is_as_long_as_its_frames(net, cl
     session.add(0, CLICKS)
     session.correct(2, 7, [3.0, 4.0])
     session.add(6, CLICKS)
-    session.set_span(2, 7)
+    session.choose_frames(Chosen(2, 7))
     worker.start(session, backward=False)
     session.job.future.result()
     worker.close()

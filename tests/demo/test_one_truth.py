@@ -230,7 +230,7 @@ def test_commands_get_the_setup_of_a_video_that_has_come_back(start, study):
         app.ask(2, "DELETE")
     with start(study):
         pass
-    assert study_videos(study)[2].about["measuring"]["fps"] == 100
+    assert study_videos(study)[2].setup.fps == 100
 
 
 def test_a_file_that_cannot_get_its_edits_is_measured_with_a_warning(study, tmp_path, capsys):

@@ -10,7 +10,8 @@ from test_summary import BODY, MIDDLE, STRIP, WALK, ZONED, mouse, read_csv, row_
 from retracker import Circle, Polygon, Rest, Scale, Setup, Trial, summarise
 from retracker.__main__ import main
 from retracker.results.review import doubtful_mask
-from retracker.study.table.recordings import Chosen, recording_of
+from retracker.study.project.records import Chosen
+from retracker.study.table.recordings import recording_of
 
 ARENA = Polygon("arena", [(222, 0), (600, 0), (600, 200), (222, 200)])  # the nose is within it from frame 25
 

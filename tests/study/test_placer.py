@@ -1,11 +1,9 @@
 """Placing a setup in rendered videos of an arena."""
 
-import re
 import shutil
 from cmath import rect
 from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
-from io import BytesIO
 from math import radians
 
 import av
@@ -13,37 +11,52 @@ import cv2
 import numpy as np
 import pytest
 
+from retracker import Circle, Polygon, Scale, Setup
 from retracker.commands.example import NUM_FRAMES, SEEDS
 from retracker.data.arena.open_field import OpenField
 from retracker.media.video import write_video
 from retracker.study.setup import backgrounds, placer
-from retracker.study.setup.backgrounds import background_of
-from retracker.study.setup.edge_fit import Edges, trusted_placement
-from retracker.study.setup.placements import UNMOVED, Placement
+from retracker.study.setup.backgrounds import background_of, decoded, sampled_frames
+from retracker.study.setup.placements import IDENTITY, Finding, Similarity
 from retracker.study.setup.placer import Placer
+from retracker.study.setup.setups import holds
 
 WIDTH, HEIGHT = 400, 300
 EXTENT = complex(WIDTH, HEIGHT)
 ARENA = np.array([80 + 60j, 320 + 60j, 320 + 240j, 80 + 240j])
-NOWHERE = np.zeros(0, complex)
+IN_CM = Setup(scale=Scale(unit_per_px=0.1, unit="cm"))
+CENTRE = Polygon("centre", [(150, 110), (250, 110), (250, 190), (150, 190)])
+WITH_ARENA = Setup(arena=Polygon("arena", [(xy.real, xy.imag) for xy in ARENA]), zones=[CENTRE])
+SETUPS = {"arena": WITH_ARENA, "zone": Setup(zones=[CENTRE]), "scale": IN_CM}
 TOLERANCE_PX = 0.5  # rendered edges are clean, so a quarter of what real videos are allowed
 
 
 def about_centre(shift=0j, turn_deg=0.0, zoom=1.0):
     factor = rect(zoom, radians(turn_deg))
-    return Placement(factor, (1 - factor) * EXTENT / 2 + shift)
+    return Similarity(factor, (1 - factor) * EXTENT / 2 + shift)
 
 
 BUMP = about_centre(24 - 12j, turn_deg=4)
 
 
-def room(seed=0, push=0):
-    """A plain arena with a dark rim, on a mottled table."""
-    noise = np.random.default_rng(seed).integers(0, 200, (HEIGHT, WIDTH), np.uint8)
-    image = cv2.GaussianBlur(noise, (0, 0), 2)
-    corners = (80 + push, 60), (320 + push, 240)
-    cv2.rectangle(image, *corners, 215, -1)
-    return cv2.rectangle(image, *corners, 20, 4)
+def noise(seed, blur):
+    return cv2.GaussianBlur(
+        np.random.default_rng(seed).integers(0, 200, (HEIGHT, WIDTH), np.uint8), (0, 0), blur
+    )
+
+
+def room(seed=0, push=0, inset=0, bedding=None, floor=None):
+    """An arena with a dark rim, on a mottled table. ``bedding`` is the seed of its grains."""
+    image = noise(seed, 2) if floor is None else np.full((HEIGHT, WIDTH), floor, np.uint8)
+    left, right, top, bottom = 80 + push + 4 * inset, 320 + push - 4 * inset, 60 + 3 * inset, 240 - 3 * inset
+    inside = np.s_[top:bottom, left:right]
+    image[inside] = 215 if bedding is None else noise(bedding, 0.8)[inside] + 50
+    return cv2.rectangle(image, (left, top), (right, bottom), 20, 4)
+
+
+def pool(x=200):
+    image = cv2.circle(np.full((HEIGHT, WIDTH), 90, np.uint8), (x, 150), 120, 220, -1, cv2.LINE_AA)
+    return cv2.circle(image, (x, 150), 120, 20, 4, cv2.LINE_AA)
 
 
 def moved(image, placement):
@@ -77,9 +90,21 @@ def still(path, image, **options):
     return write(path, [image] * 3, **options)
 
 
-def error_px(placement, expected):
-    assert placement is not None
-    return abs(placement(ARENA) - expected(ARENA)).max()
+def place(placer, picture, video, setup=WITH_ARENA):
+    return placer.place(placer.drawn_on(setup, picture), video, 1.0)
+
+
+def error_px(motion, expected):
+    return abs(motion(ARENA) - expected(ARENA)).max()
+
+
+def check_camera(placement, expected):
+    assert placement.finding is Finding.MOVED and placement.camera == placement.box
+    assert error_px(placement.box, expected) < TOLERANCE_PX
+
+
+def is_unmoved(placement, zoom=1):
+    return (placement.finding, placement.camera, placement.box) == (Finding.UNMOVED, *[Similarity(zoom)] * 2)
 
 
 @pytest.fixture(scope="module")
@@ -101,7 +126,7 @@ def shared(folder):
 def bumped(folder, shared, picture):
     """A video whose matches are in the shared cache."""
     video = still(folder / "bumped.mp4", moved(room(), BUMP))
-    shared.find(picture, video, ARENA)
+    place(shared, picture, video)
     return video
 
 
@@ -109,134 +134,176 @@ def bumped(folder, shared, picture):
 def matched_pairs(monkeypatch):
     """Counts the pairs that are matched from now on."""
     pairs = []
-    match_backgrounds = placer.match_backgrounds
+    proposed_motions = placer.proposed_motions
 
     def counted(*arguments):
         pairs.append(arguments)
-        return match_backgrounds(*arguments)
+        return proposed_motions(*arguments)
 
-    monkeypatch.setattr(placer, "match_backgrounds", counted)
+    monkeypatch.setattr(placer, "proposed_motions", counted)
     return pairs
 
 
-@pytest.mark.parametrize("near", [ARENA, ARENA[:1], ARENA[:2], NOWHERE], ids=len)
-def test_a_bump_is_found_from_any_number_of_places(shared, picture, bumped, near):
-    assert error_px(shared.find(picture, bumped, near), BUMP) < TOLERANCE_PX
+@pytest.fixture
+def compare(shared, tmp_path):
+    """Place a setup that is drawn on one image in another."""
+    return lambda first, second, setup=WITH_ARENA: place(
+        shared, still(tmp_path / "first.mp4", first), still(tmp_path / "second.mp4", second), setup
+    )
+
+
+@pytest.mark.parametrize("drawn", SETUPS)
+def test_a_bump_is_found_whatever_is_drawn(shared, picture, bumped, drawn):
+    check_camera(place(shared, picture, bumped, SETUPS[drawn]), BUMP)
 
 
 @pytest.mark.parametrize("zoom", [0.8, 1.2])
-def test_a_zoom_is_found(shared, picture, tmp_path, zoom):
-    expected = about_centre(zoom=zoom)
-    video = still(tmp_path / "zoomed.mp4", moved(room(), expected))
-    assert error_px(shared.find(picture, video, ARENA), expected) < TOLERANCE_PX
+def test_a_zoom_is_found(compare, zoom):
+    check_camera(compare(room(), moved(room(), about_centre(zoom=zoom))), about_centre(zoom=zoom))
 
 
-def test_other_light_and_an_animal_that_rests_elsewhere_are_no_move(shared, picture, tmp_path):
-    video = still(tmp_path / "dark.mp4", with_animal(room(), 190, 160) // 2)
-    assert shared.find(picture, video, ARENA) is UNMOVED
+@pytest.mark.parametrize("drawn", SETUPS)
+def test_other_light_fresh_bedding_and_a_resting_animal_are_no_move(compare, matched_pairs, drawn):
+    first, second = with_animal(room(bedding=1), 150, 130), with_animal(room(bedding=2), 190, 160) // 2
+    assert is_unmoved(compare(first, second, SETUPS[drawn])) and matched_pairs == []
 
 
-def test_a_smaller_copy_is_placed_by_the_exact_ratio(shared, picture, tmp_path):
-    video = still(tmp_path / "half.mp4", cv2.resize(room(), (200, 150), interpolation=cv2.INTER_AREA))
-    assert shared.find(picture, video, ARENA) == Placement(0.5)
+def test_a_tremor_of_the_camera_is_no_move(compare):
+    assert is_unmoved(compare(room(), moved(room(), about_centre(0.5 + 0.3j))))
+
+
+def test_a_smaller_copy_is_placed_by_the_exact_ratio(compare):
+    assert is_unmoved(compare(room(), cv2.resize(room(), (200, 150), interpolation=cv2.INTER_AREA)), zoom=0.5)
 
 
 def test_a_copy_with_wide_pixels_has_not_moved(shared, picture, tmp_path):
     narrow = cv2.resize(room(), (300, HEIGHT), interpolation=cv2.INTER_AREA)
-    video = still(tmp_path / "wide.mp4", narrow, aspect=Fraction(4, 3))
-    assert shared.find(picture, video, ARENA) is UNMOVED
+    assert is_unmoved(place(shared, picture, still(tmp_path / "wide.mp4", narrow, aspect=Fraction(4, 3))))
 
 
-def test_a_time_stamp_does_not_hide_a_bump(shared, tmp_path):
-    first = still(tmp_path / "first.mp4", with_stamp(room()))
-    second = still(tmp_path / "second.mp4", with_stamp(moved(room(), BUMP)))
-    assert error_px(shared.find(first, second, ARENA), BUMP) < TOLERANCE_PX
+def test_a_time_stamp_does_not_hide_a_bump(compare):
+    check_camera(compare(with_stamp(room()), with_stamp(moved(room(), BUMP))), BUMP)
 
 
-def test_a_pushed_arena_is_not_outvoted_by_its_surroundings(shared, picture, tmp_path):
-    video = still(tmp_path / "pushed.mp4", room(push=12))
-    assert error_px(shared.find(picture, video, ARENA), Placement(shift=12)) < TOLERANCE_PX
+@pytest.mark.parametrize("drawn", ["arena", "zone"])
+@pytest.mark.parametrize("beddings", [(None, None), (1, 2)], ids=["bare", "fresh bedding"])
+def test_shapes_follow_a_pushed_box_and_the_scale_stays(compare, beddings, drawn):
+    placement = compare(room(bedding=beddings[0]), room(push=12, bedding=beddings[1]), SETUPS[drawn])
+    assert (placement.finding, placement.camera) == (Finding.BOX_MOVED, IDENTITY)
+    assert error_px(placement.box, Similarity(shift=12)) < TOLERANCE_PX
+
+
+@pytest.mark.parametrize("drawn", SETUPS)
+def test_a_smaller_box_is_no_zoom(compare, drawn):
+    placement = compare(room(), room(inset=5), SETUPS[drawn])
+    assert (placement.finding, placement.camera, placement.box) == (Finding.OTHER_BOX, IDENTITY, IDENTITY)
+
+
+def test_a_plain_box_on_a_plain_floor_does_not_tell_its_size_from_a_zoom(compare):
+    placement = compare(room(floor=90), room(floor=90, inset=5))
+    assert (placement.finding, placement.camera) == (Finding.LOST, IDENTITY)
+
+
+@pytest.mark.parametrize("flip", [np.fliplr, np.flipud, lambda image: np.fliplr(moved(image, BUMP))])
+def test_a_mirrored_video_is_known_although_its_box_is_symmetric(compare, flip):
+    assert compare(room(), flip(room()).copy()).finding is Finding.MIRRORED
 
 
 def test_the_tutorials_arena_has_not_moved_although_its_floor_is_new(shared, tmp_path):
     fields = [OpenField(NUM_FRAMES, np.random.default_rng(seed)) for seed in SEEDS[:2]]
     for n, field in enumerate(fields):
         write_video(tmp_path / f"{n}.mp4", field.frames(), 25)
-    centre = np.array([75 + 75j, 213 + 75j, 213 + 213j, 75 + 213j])
-    assert shared.find(tmp_path / "0.mp4", tmp_path / "1.mp4", centre) == UNMOVED
+    centre = Setup(zones=[Circle("centre", (144, 144), 60)])
+    assert is_unmoved(place(shared, tmp_path / "0.mp4", tmp_path / "1.mp4", centre))
 
 
-def test_another_arena_is_not_placed(shared, picture, tmp_path):
-    pool = cv2.circle(room(seed=1), (200, 150), 155, 180, -1)
-    assert shared.find(picture, still(tmp_path / "pool.mp4", pool), ARENA) is None
+def test_another_arena_is_not_placed(compare):
+    assert compare(room(), cv2.circle(room(seed=1), (200, 150), 155, 180, -1)).finding is Finding.LOST
 
 
-def test_a_white_box_is_not_placed(shared, picture, tmp_path):
-    white = still(tmp_path / "white.mp4", np.full((HEIGHT, WIDTH), 235, np.uint8))
-    assert shared.find(white, picture, ARENA) is None
+def test_a_white_box_is_not_placed_in_another_scene(compare):
+    assert compare(np.full((HEIGHT, WIDTH), 235, np.uint8), room()).finding is Finding.LOST
 
 
-def test_the_setup_does_not_follow_an_animal_in_a_white_box(shared, tmp_path):
+def test_the_setup_does_not_follow_an_animal_in_a_white_box(compare):
     white = np.full((HEIGHT, WIDTH), 235, np.uint8)
-    first = still(tmp_path / "first.mp4", with_animal(white, 150, 130))
-    second = still(tmp_path / "second.mp4", with_animal(white, 170, 140))
-    assert shared.find(first, second, ARENA) is None
+    assert is_unmoved(compare(with_animal(white, 150, 130), with_animal(white, 170, 140)))
 
 
-def fit_to(start, normal, placement):
-    """Judge perfect matches of clear edges."""
-    edges = Edges(start=start, gradient=10 * normal, end=placement(start))
-    return trusted_placement(edges, NOWHERE, np.array([EXTENT, EXTENT]), [UNMOVED])
+def test_a_round_pool_without_marks_keeps_its_setup(compare):
+    assert is_unmoved(compare(with_animal(pool(), 150, 130), with_animal(pool(), 240, 170)))
 
 
-def test_a_round_rim_alone_cannot_tell_how_a_pool_has_turned():
-    normal = np.exp(2j * np.pi * np.arange(100) / 100)
-    assert fit_to(EXTENT / 2 + 120 * normal, normal, Placement(shift=20)) is None
+def test_a_round_rim_alone_cannot_tell_how_a_pool_has_turned(compare):
+    assert compare(pool(), pool(x=220)).finding is Finding.LOST
+    around_the_middle = Setup(
+        arena=Circle("arena", (200, 150), 120), zones=[Circle("centre", (200, 150), 40)]
+    )
+    assert compare(pool(), pool(x=220), around_the_middle).box(200 + 150j) == pytest.approx(
+        220 + 150j, abs=0.5
+    )
 
 
-@pytest.mark.parametrize(("turn_deg", "is_placed"), [(15, True), (90, False), (180, False)])
-def test_a_turn_that_a_symmetric_arena_could_feign_is_doubtful(turn_deg, is_placed):
-    x, y, angle = np.random.default_rng(0).random((3, 200))
-    placement = fit_to(WIDTH * x + 1j * HEIGHT * y, np.exp(2j * np.pi * angle), about_centre(0, turn_deg))
-    assert (placement is not None) == is_placed
+@pytest.mark.parametrize("turn_deg", [35, 180])
+def test_a_turn_that_a_symmetric_arena_could_feign_is_not_followed(compare, turn_deg):
+    assert not holds(WITH_ARENA, compare(room(), moved(room(), about_centre(turn_deg=turn_deg))).finding)
+
+
+@pytest.mark.parametrize("num_before", [2, 9, 15])
+@pytest.mark.parametrize("later", [moved(room(), BUMP), room(push=12)], ids=["camera", "box"])
+def test_a_bump_in_the_middle_is_found_and_placed_as_the_video_begins(
+    shared, picture, tmp_path, later, num_before
+):
+    video = write(tmp_path / "bump.mp4", [room()] * num_before + [later] * (18 - num_before))
+    placement = place(shared, picture, video)
+    assert (placement.finding, placement.box) == (Finding.BUMPED, IDENTITY)
+
+
+@pytest.mark.parametrize(
+    "odd", [room() // 8, cv2.circle(room(), (150, 150), 140, 160, -1)], ids=["dark", "hand"]
+)
+def test_a_frame_that_differs_is_no_bump(shared, picture, tmp_path, odd):
+    video = write(tmp_path / "odd.mp4", [odd] * 4 + [room()] * 14)
+    assert is_unmoved(place(shared, picture, video))
+
+
+def test_a_camera_that_is_carried_is_not_said_to_be_bumped(shared, tmp_path):
+    shifts = np.cumsum([0, 3, 2j, 9, -3, 4j, -2, 3, 5j])
+    video = write(tmp_path / "carried.mp4", [moved(room(), about_centre(shift)) for shift in shifts])
+    assert is_unmoved(shared.place(WITH_ARENA, video, 1.0))
+
+
+def test_the_most_usual_video_is_the_first_of_those_that_agree(shared, picture, bumped, tmp_path):
+    same, other = still(tmp_path / "same.mp4", room()), still(tmp_path / "other.mp4", noise(5, 4))
+    assert shared.most_usual([bumped, picture, same, other]) == picture
+    assert shared.most_usual([picture, other]) is None
 
 
 def test_a_renamed_video_is_placed_alike_from_the_cache(shared, picture, bumped, tmp_path, matched_pairs):
-    renamed = tmp_path / "renamed.mp4"
-    shutil.copy(bumped, renamed)
-    redrawn = ARENA / 2
-    placement = Placer(picture.parent / "cache").find(picture, renamed, redrawn)
-    assert (placement, matched_pairs) == (shared.find(picture, bumped, redrawn), [])
+    renamed = shutil.copy(bumped, tmp_path / "renamed.mp4")
+    redrawn = Setup(zones=[Circle("nest", (100, 100), 20)])
+    placement = place(Placer(picture.parent / "cache"), picture, renamed, redrawn)
+    assert (placement, matched_pairs) == (place(shared, picture, bumped, redrawn), [])
 
 
-def cut_off(path):
-    return path.read_bytes()[:500]
-
-
-def with_a_wrong_header(path):
-    """Stored without compression, so that one changed byte makes an array shorter."""
-    archive = BytesIO()
-    with np.load(path) as arrays:
-        np.savez(archive, **arrays)
-    return re.sub(rb"('shape': \()\d", rb"\1 ", archive.getvalue(), count=1)
-
-
-@pytest.mark.parametrize("damaged", [cut_off, with_a_wrong_header])
+@pytest.mark.parametrize(
+    "damaged", [lambda text: text[:60], lambda text: text.replace("[", "[[0], "), lambda _: "[1]"]
+)
 def test_a_damaged_cache_is_computed_again(shared, picture, bumped, tmp_path, damaged):
     for path in (picture.parent / "cache").iterdir():
-        (tmp_path / path.name).write_bytes(damaged(path))
-    assert Placer(tmp_path).find(picture, bumped, ARENA) == shared.find(picture, bumped, ARENA)
+        (tmp_path / path.name).write_text(damaged(path.read_text()))
+    assert place(Placer(tmp_path), picture, bumped) == place(shared, picture, bumped)
 
 
 def test_threads_match_a_pair_once_though_the_folder_cannot_be_written(picture, bumped, matched_pairs):
     in_memory = Placer(picture / "below_a_file")
     with ThreadPoolExecutor(3) as threads:
-        list(threads.map(lambda _: in_memory.find(picture, bumped, ARENA), range(3)))
+        list(threads.map(lambda _: place(in_memory, picture, bumped), range(3)))
     assert len(matched_pairs) == 1
 
 
 def test_the_picture_itself_needs_no_matching(picture, tmp_path, matched_pairs):
-    assert (Placer(tmp_path).find(picture, picture, ARENA), matched_pairs) == (UNMOVED, [])
+    assert is_unmoved(place(Placer(tmp_path), picture, picture)) and matched_pairs == []
 
 
 @pytest.mark.parametrize("content", [None, b"", b"no video" * 100], ids=["missing", "empty", "text"])
@@ -245,7 +312,7 @@ def test_an_unreadable_video_is_an_error_that_names_it(shared, picture, tmp_path
     if content is not None:
         video.write_bytes(content)
     with pytest.raises((ValueError, OSError), match="broken"):
-        shared.find(picture, video, ARENA)
+        place(shared, picture, video)
 
 
 def walk():
@@ -255,11 +322,11 @@ def walk():
 @pytest.mark.parametrize(("name", "key_every"), [("a.mp4", 250), ("a.mp4", 8), ("a.ts", 8), ("a.h264", 8)])
 def test_a_walking_animal_is_not_in_the_background(tmp_path, name, key_every):
     video = write(tmp_path / name, walk(), key_every=key_every)
-    assert background_of(video).image.min() > 150
+    assert decoded(background_of(sampled_frames(video))).min() > 150
 
 
 @pytest.mark.parametrize(("name", "codec"), [("a.mp4", "libx264"), ("a.avi", "mpeg4"), ("a.mkv", "libx264")])
 def test_a_video_with_many_key_frames_is_not_read_through(tmp_path, monkeypatch, name, codec):
     video = write(tmp_path / name, walk(), codec, key_every=8)
     monkeypatch.setattr(backgrounds, "count_frames", lambda _: pytest.fail("the whole file is read"))
-    background_of(video)
+    sampled_frames(video)

@@ -12,15 +12,20 @@ from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
 from retracker.demo.downloads import measure_points
-from retracker.media.units import UNITS, Axes
+from retracker.media.units import UNITS, Axes, Scale
 from retracker.study.errors import UserError
-from retracker.study.project.clips import Ruler, open_clip
+from retracker.study.project.clips import open_clip
 from retracker.study.project.labelling import HIDDEN, label
 from retracker.study.project.measuring import Measuring
+from retracker.study.project.migrations import migrated
 from retracker.study.project.points import MAX_NAME, TRACK, Anchor, Kind, Point, Predicted, checked_name
 from retracker.study.project.project_file import ABOUT, TRACKS, Project, write_project
+from retracker.study.project.records import Chosen, VideoRecord, edits_hash
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
+from retracker.study.setup.links import SetupLink
+from retracker.study.setup.placements import Finding, Placement, Similarity
+from retracker.study.setup.setups import Setup
 
 NUM_FRAMES, HEIGHT, WIDTH = 6, 96, 128  # of the clip
 
@@ -53,21 +58,36 @@ def points(draw, key):
 def works(draw):
     keys = draw(st.lists(st.integers(1, 9999), unique=True, max_size=3))
     angle = st.permutations(keys).map(tuple)
-    origins = st.one_of(st.tuples(xs, ys), *map(st.just, keys))
-    measuring = Measuring(
-        axes=draw(st.none() | st.builds(Axes, origin=origins, tilt=xs, flip_y=st.booleans())),
-        smoothing=draw(st.sampled_from([None, 3, 301])),
-        angles=tuple(draw(st.lists(angle, unique=True, max_size=2))) if len(keys) > 1 else (),
-        fps=draw(st.none() | st.floats(1e-4, 1e6)),
+    following = (
+        st.builds(Axes, origin=st.sampled_from(keys), tilt=xs, flip_y=st.booleans()) if keys else st.none()
     )
-    ruler = st.builds(Ruler, st.just((0, 0)), st.just((9.5, 3)), st.floats(0.01, 99), st.sampled_from(UNITS))
+    measuring = Measuring(
+        axes=draw(st.none() | following),
+        angles=tuple(draw(st.lists(angle, unique=True, max_size=2))) if len(keys) > 1 else (),
+    )
     first, last = draw(stretches)
     return Work(
         points={key: draw(points(key)) for key in keys},
-        span=range(first, last + 1),
-        ruler=draw(st.none() | ruler),
+        num_frames=NUM_FRAMES,
+        chosen=Chosen(draw(st.sampled_from([None, first])), draw(st.sampled_from([None, last]))),
+        link=SetupLink("camera", draw(placements), draw(placements)),
         measuring=measuring,
     )
+
+
+similarities = st.builds(Similarity, st.builds(complex, st.floats(0.1, 9), ys), st.builds(complex, xs, ys))
+placements = st.none() | st.builds(
+    Placement, camera=similarities, box=similarities, finding=st.sampled_from(Finding)
+)
+lengths = st.integers(1, 9999).map(lambda number: number / 100)
+setups = st.builds(
+    Setup,
+    scale=st.none()
+    | st.builds(Scale.between, st.just((0, 0)), st.just((9.5, 3)), lengths, st.sampled_from(UNITS)),
+    axes=st.none() | st.builds(Axes, origin=st.tuples(xs, ys), tilt=xs, flip_y=st.booleans()),
+    smoothing=st.sampled_from([None, 3, 301]),
+    fps=st.none() | st.floats(1e-4, 1e6),
+)
 
 
 @pytest.fixture(scope="module")
@@ -84,14 +104,27 @@ def saved(new_session):
     for t in range(1, 4):
         session.correct(1, t, [11.0 + t, 20.0])
     session.mark_wrong(2, [[1, 2]])
-    measuring = Measuring(axes=Axes(origin=(1.0, 2.0)), smoothing=3, angles=((1, 2),), fps=240.0)
-    session.edit(ruler=Ruler((0.0, 0.0), (9.0, 0.0), 1.0, "m"), measuring=measuring)
+    scale = Scale.between((0.0, 0.0), (9.0, 0.0), 1.0, "m")
+    setup = Setup(scale=scale, axes=Axes(origin=(1.0, 2.0)), smoothing=3, fps=240.0)
+    session.edit(setup, measuring=Measuring(angles=((1, 2),)))
     return write_project(session, {"trail": "20"}, limit=0)[0].read_bytes()
+
+
+def as_of_version(content, version):
+    """The description of ``saved`` as the releases up to 0.8.0 have written it."""
+    about = {
+        key: value for key, value in about_of(content).items() if key not in ("setups", "setup", "chosen")
+    }
+    axes = {"origin": [1.0, 2.0], "tilt": 0.0, "flip_y": False}
+    about["ruler"] = {"start": [0.0, 0.0], "end": [9.0, 0.0], "length": 1.0, "unit": "m"}
+    about["measuring"] = {"axes": axes, "smoothing": 3, "angles": [[1, 2]], "fps": 240.0}
+    del about["film"]["pixel_aspect"]
+    return about | {"version": version, "frames": [0, NUM_FRAMES - 1]}
 
 
 def comparable(work):
     points = [(replace(point, track=None), point.track.tobytes()) for point in work.points.values()]
-    return points, replace(work, points={})
+    return points, replace(work, points={}, link=replace(work.link, key=""))
 
 
 def with_member(content, name, body):
@@ -129,7 +162,7 @@ def opened(session, content):
     path = session.folder / "upload"
     path.write_bytes(content)
     project = Project(path, "walk.retracker")
-    session.restore(project.work_on(session.clip)[0], project.settings)
+    project.restore(session)
     return session
 
 
@@ -147,13 +180,15 @@ def check_usable_or_refused(session, content):
     assert "walk.retracker" in message and message.isprintable() and str(session.folder) not in message
 
 
-@given(work=works())
-def test_what_is_written_is_read_back(new_session, work):
+@given(work=works(), setup=setups)
+def test_what_is_written_is_read_back(new_session, work, setup):
     session = new_session()
+    session.setups["camera"] = setup
     session.restore(work, {})
     path, _ = write_project(session, {"trail": "7", "hidden": False}, limit=0)
     again = opened(new_session(), path.read_bytes())
     assert comparable(again.work) == comparable(work) and again.settings == {"trail": "7", "hidden": False}
+    assert again.setup == setup
 
 
 def test_a_project_opens_if_tracking_found_its_video_shorter_than_declared(new_session):
@@ -165,8 +200,8 @@ def test_a_project_opens_if_tracking_found_its_video_shorter_than_declared(new_s
     assert comparable(again.work) == comparable(session.work)
 
 
-def test_a_project_of_version_1_opens_and_stays_one(new_session, saved):
-    about = about_of(saved) | {"version": 1}
+def test_a_project_of_version_1_opens(new_session, saved):
+    about = as_of_version(saved, 1)
     del about["measuring"]
     for point in about["points"]:
         del point["wrong"]
@@ -175,39 +210,62 @@ def test_a_project_of_version_1_opens_and_stays_one(new_session, saved):
     np.savez(tracks := io.BytesIO(), **stored)
     older = with_member(with_member(saved, ABOUT, json.dumps(about)), TRACKS, tracks.getvalue())
     session = opened(new_session(), older)
+    assert session.setup == Setup(scale=Scale(unit_per_px=1 / 9, unit="m"))
     assert session.work.measuring == Measuring() and session.points[1].track["known"].sum() == 4
-    again, _ = write_project(session, {}, limit=0)
-    assert (about_of(again.read_bytes())["version"], about_of(saved)["version"]) == (1, 2)
 
 
-def test_a_project_of_version_2_opens_and_stays_one_until_a_point_is_fixed(new_session, saved):
-    about = about_of(saved)
-    for point in about["points"]:
+@pytest.mark.parametrize("version", range(2, 8))
+def test_an_older_project_opens_with_its_setup(new_session, saved, version):
+    about = as_of_version(saved, version)
+    for point in about["points"] if version == 2 else ():
         del point["kind"]
+    older = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
+    present = opened(new_session(), saved)
+    assert (comparable(older.work), older.setup) == (comparable(present.work), present.setup)
+
+
+def test_an_older_projects_frames_and_followed_origin_stay_its_videos_own(new_session, saved):
+    about = as_of_version(saved, 3) | {"frames": [2, NUM_FRAMES - 1]}
+    about["measuring"]["axes"]["origin"] = 2
     session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
-    assert (
-        about_of(write_project(session, {}, limit=0)[0].read_bytes())["points"] == about_of(saved)["points"]
-    )
-    session.fix(0, (5, 5), None)
-    assert (about["version"], about_of(write_project(session, {}, limit=0)[0].read_bytes())["version"]) == (
-        2,
-        3,
+    assert (session.work.chosen, session.setup.axes, session.placed_setup.axes) == (
+        (2, None),
+        None,
+        Axes(origin=2),
     )
 
 
-def test_a_project_of_version_3_has_a_persons_anchors_and_becomes_4_with_a_predicted_one(new_session, saved):
-    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about_of(saved) | {"version": 3})))
+def test_the_edits_of_a_record_have_the_hash_that_release_0_8_0_has_put_into_its_results():
+    film = {"name": "a", "bytes": 1, "height": 9, "width": 9, "num_frames": 12, "sha256": ""}
+    points = [
+        {"id": 1, "name": "nose", "hue": 3.5, "anchors": [[5, 50.0, 44.0]], "wrong": [], "tracks": None}
+    ]
+    about = {
+        "version": 7,
+        "film": film,
+        "frames": [0, 11],
+        "ruler": None,
+        "points": points,
+        "exchanges": [[3, [[1, 2]]]],
+    }
+    assert edits_hash(VideoRecord.from_json(migrated(about))) == "5bed9d6b2087dd770bb60014"
+
+
+def test_a_project_of_version_3_has_a_persons_anchors_and_can_get_a_predicted_one(new_session, saved):
+    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(as_of_version(saved, 3))))
     assert not any(point.predicted for point in session.points.values())
     session.add_queries([Predicted(2, 5, 6), Anchor(3, 7, 8)], ["paw", "paw"])
     content = write_project(session, {}, limit=0)[0].read_bytes()
     *_, paw = opened(new_session(), content).points.values()
-    assert (about_of(content)["version"], paw.predicted, paw.labels) == (4, [(2, 5, 6)], [(3, 7, 8)])
+    assert (paw.predicted, paw.labels) == ([(2, 5, 6)], [(3, 7, 8)])
 
 
-def test_no_missing_or_awkward_value_gets_past_the_reader(new_session, saved):
-    for place in places_in(about_of(saved)):
+@pytest.mark.parametrize("is_older", [False, True])
+def test_no_missing_or_awkward_value_gets_past_the_reader(new_session, saved, is_older):
+    content = with_member(saved, ABOUT, json.dumps(as_of_version(saved, 7))) if is_older else saved
+    for place in places_in(about_of(content)):
         for value in (..., *AWKWARD):
-            check_usable_or_refused(new_session(), with_value(saved, place, value))
+            check_usable_or_refused(new_session(), with_value(content, place, value))
 
 
 def test_no_awkward_value_of_a_scheme_or_a_second_video_gets_past_the_reader(new_session, tmp_path):
@@ -264,10 +322,9 @@ def test_damage_that_names_another_compression_is_refused(new_session, saved, me
         opened(new_session(), saved[:place] + bytes([method]) + saved[place + 1 :])
 
 
-def test_a_project_of_version_4_gets_its_parts_from_its_names_and_becomes_5(new_session, saved):
-    about = about_of(saved) | {"version": 4}
+def test_a_project_of_version_4_gets_its_parts_from_its_names(new_session, saved):
+    about = as_of_version(saved, 4)
     for point, name in zip(about["points"], ("ann_nose", "bob_nose"), strict=True):
         point |= {"name": name, "individual": name[:3]}
     session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
     assert [point.part for point in session.points.values()] == ["nose", "nose"]
-    assert about_of(write_project(session, {}, limit=0)[0].read_bytes())["version"] == 5

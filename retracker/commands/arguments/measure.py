@@ -72,6 +72,10 @@ def _add_study(parser: OneLineParser) -> None:
     about = "Each video is measured with its setup from the browser app, unless an option above replaces it."
     add = parser.add_argument_group("for a folder", about).add_argument
     add("--setup", type=Path, metavar="FILE", help="a saved setup, in place of that of the browser app")
+    confirm = (
+        "give numbers also where the setup could not be placed: in these videos, or without names in all"
+    )
+    add("--confirm-setup", nargs="*", metavar="VIDEO", help=confirm)
     part = "the body part to measure, or mean for the mean of all (default: the middle of the body)"
     add("--part", metavar="NAME", help=part)
     cut_off = "hide the positions of DeepLabCut and SLEAP below this likelihood (default: 0.6)"

@@ -32,7 +32,7 @@ const NO_FRAMES = Number.MAX_SAFE_INTEGER; // as `since`: only the revision is a
 
 let clip = null; // what the server says of the open video
 let points = new Points(0);
-let work = { revision: 0, undo: false, redo: false, span: [0, 0], ruler: null }; // the server's last reply about the work
+let work = { revision: 0, undo: false, redo: false, span: [0, 0], chosen: [null, null] }; // the server's last reply about the work
 let selected = null;
 let isTrailChosen = false;
 let recorded = 0; // frames received; measured curves are stale when it changes
@@ -89,7 +89,7 @@ const nudge = new Nudge({
 });
 const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
-  set: (first, last) => setSpan(first, last),
+  set: chooseFrames,
 });
 const measuring = new Measuring({ change, catchUp, go, visit: turnTo, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
 const review = new Review({
@@ -162,10 +162,12 @@ const opening = new Opening({
     show(state);
   },
   detector: (file) => detector.open(file, clip !== null),
+  setup: (file) => measuring.camera.open(file),
   opened: async (kinds) => {
     await Promise.all([videos.refresh(), detector.poll()]);
     if (!clip || kinds.includes("detector")) return;
-    if (kinds.length > 1 || kinds.includes("project") || kinds.includes("scheme")) chooseStep();
+    if (kinds.includes("setup")) steps.go("measure");
+    else if (kinds.length > 1 || kinds.includes("project") || kinds.includes("scheme")) chooseStep();
     else if (kinds[0] === "points" && points.list.some((point) => point.hasTrack)) steps.go("review");
   },
 });
@@ -438,8 +440,8 @@ async function confirmFrame() {
   if (await answers.wholeFrame()) toast(`Frame ${t} is labelled, as far as its points are visible`);
 }
 
-function setSpan(first, last) {
-  return change(() => own("PUT", "/span", { first, last })).then(() => render());
+function chooseFrames(ends) {
+  return change(() => own("PUT", "/span", ends)).then(() => render());
 }
 
 // Start moving the selected point with the arrow keys.
@@ -542,7 +544,7 @@ function render(picture) {
   detector.show(tracking.active);
   $("task").replaceChildren(...task());
   strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, wrong: measuring.wrongStretches, doubtful: review.bands(selected) });
-  span.show(work.span, !clip || tracking.active);
+  span.show(work, !clip || tracking.active);
   const { column } = measuring;
   table.show(list, shown, selected, tracking.active, column?.value);
   $("value-title").textContent = column?.title ?? "confidence";
@@ -629,7 +631,7 @@ const KEYS = [
     [["ArrowLeft", "ArrowRight"], "a frame back or on; with Shift ten", step],
     [["Home", "End"], "first or last frame", (_, key) => go(key === "Home" ? 0 : clip.num_frames)],
     [["u"], "next doubtful interval, also in the next video; with Shift the one before", (event) => !isLabelling() && seekDoubtful(event.shiftKey ? -1 : 1)],
-    [["i", "o"], "first or last frame to track: this one", (_, key) => !isLabelling() && setSpan(...(key === "i" ? [shown, Math.max(shown, work.span[1])] : [Math.min(shown, work.span[0]), shown]))],
+    [["i", "o"], "first or last frame to track: this one", (_, key) => !isLabelling() && chooseFrames(key === "i" ? { first: shown } : { last: shown })],
     [["+", "-", "0"], "zoom in, out, fit", (_, key) => (key === "0" ? stage.fit() : stage.zoomBy(key === "+" ? 1.5 : 1 / 1.5))],
   ]],
   ["Selected point", [
@@ -691,7 +693,7 @@ const clicks = {
   "review-learn": () => detector.learn({ again: true }).then(() => steps.go("learn"), complain),
   save: saveAll,
   doubt: () => seekDoubtful(1),
-  "span-label": () => setSpan(0, clip.num_frames - 1),
+  "span-label": () => chooseFrames({ first: null, last: null }),
   "show-keys": () => $("keys").showModal(),
   "zoom-in": () => stage.zoomBy(1.5),
   "zoom-out": () => stage.zoomBy(1 / 1.5),

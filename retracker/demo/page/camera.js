@@ -1,14 +1,21 @@
 // The setup that the videos of a camera share: giving it to others, its place in this video, and its rules.
 
-import { downloadSetup, own } from "./api.js";
+import { downloadSetup, own, sendOwn } from "./api.js";
 import { $, counted } from "./dom.js";
 
 const SHARED = "A change of this setup reaches all videos of its camera.";
-const PLACINGS = {
+const STATES = {
   waiting: "Its place in this video is yet to be found.",
-  moved: "The picture has moved here, and the setup has followed it.",
-  lost: "It could not be placed here, so check its zones.",
+  resized: "This video's frames have another size, and the setup has been scaled to it.",
+  moved: "The camera has moved here, and the setup has followed it.",
+  box_moved: "The box has moved here. The zones have followed it, and the scale has stayed.",
+  bumped: "The camera or the box moves in the middle of this video.",
+  other_box: "The box has another size here.",
+  mirrored: "This video is mirrored or upside down.",
+  lost: "This video's background does not match.",
+  repaired: "You have moved or confirmed it in this video.",
 };
+const WITHHELD = "It has no numbers that depend on the setup, until you confirm or move that.";
 const UNMOVED = [1, 0, 0, 0];
 const RULE_FIELDS = ["trial-begins", "trial-start", "trial-duration", "rest-speed", "rest-duration", "cut-off"];
 
@@ -19,18 +26,25 @@ export class Camera {
     this.view = null; // { clip, work, locked }
     this.isMoving = false; // the tool for dragging is in use
     this.step = null; // of the drag that is under way
-    this.asked = null; // the video in which the server was last asked to place the setup
+    this.asked = null; // the video and the revision in which the server was last asked to place the setup
     this.failed = (error) => on.toast(error.message, { bad: true });
     const clicks = {
       camera: () => this.share().catch(this.failed),
       "camera-leave": () => on.change(() => own("DELETE", "/camera")),
       "setup-move": () => this.toggleMoving(),
       "setup-back": () => on.change(() => own("POST", "/camera/drag", { step: null })),
+      "setup-confirm": () => on.change(() => own("POST", "/camera/confirm")),
+      "setup-open": () => $("file").click(),
       "setup-save": () => downloadSetup().catch(this.failed),
     };
     for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
     $("placing").addEventListener("change", () => this.setPlacing($("placing").checked).catch(this.failed));
     for (const id of RULE_FIELDS) $(id).addEventListener("change", () => this.stateRules());
+  }
+
+  get isInPixels() {
+    const { scale, zones, arena, axes } = this.view.work.measuring;
+    return Boolean(scale || zones.length || arena || axes);
   }
 
   get task() {
@@ -41,22 +55,31 @@ export class Camera {
     const question = "Which videos are of this camera? Type a part of their name or folder, or nothing for all.";
     const named = prompt(question, "");
     if (named === null) return;
-    const { count, names, settings } = await own("POST", "/camera", { named });
-    if (!count) throw new Error("No other video has such a name and the shape of this frame");
-    const others = counted(count, "other video");
-    const use = `Use the setup of this video (${settings.join(", ")}) for ${others} (${names})?`;
+    const { count, num_named: numNamed, names, settings } = await own("POST", "/camera", { named });
+    if (!numNamed) throw new Error("No other video has such a name and the shape of this frame");
+    if (!count) return this.on.toast(`${counted(numNamed, "other video")} of that name had this setup already`);
+    const use = `Use the setup of this video (${settings.join(", ")}) for ${counted(count, "other video")} (${names})?`;
     if (!confirm(`${use} It replaces any other setup that they have.`)) return;
-    await own("POST", "/camera", { named, apply: true });
+    const { num_sharing: numSharing } = await own("POST", "/camera", { named, apply: true });
     await this.on.catchUp();
-    this.on.toast(`This video shares its setup with ${others}`);
+    this.on.toast(`This video shares its setup with ${counted(numSharing, "other video")}`);
+  }
+
+  async open(file) {
+    if (this.isInPixels && !confirm(`Replace the setup of this video by that of ${file.name}?`)) return;
+    let reply;
+    const changed = await this.on.change(async () => {
+      reply = await sendOwn("PUT", "/camera/file", file);
+      return reply;
+    });
+    if (changed) this.on.toast(reply.remark);
   }
 
   async setPlacing(isOn) {
-    const needsPicture = isOn && !this.view.work.measuring.camera.picture;
+    const needsPicture = isOn && !this.view.work.measuring.camera.has_background;
     const question = "Does the setup lie right in this video? It will be placed in the others by this one.";
     if (!needsPicture || confirm(question)) {
       await own("PUT", "/camera/placing", { on: isOn, from_here: needsPicture });
-      this.asked = null;
       await this.on.catchUp();
     }
     this.on.changed();
@@ -66,7 +89,7 @@ export class Camera {
   async stateRules() {
     const number = (id) => ($(id).value === "" ? null : Number($(id).value));
     const begins = $("trial-begins").value;
-    const start = { video: 0, arena: null, time: number("trial-start") ?? 0 }[begins];
+    const start = { video: 0, arena: "in_arena", time: number("trial-start") ?? 0 }[begins];
     const duration = number("trial-duration");
     const trial = begins === "video" && duration === null ? null : { start_s: start, duration_s: duration };
     const speed = number("rest-speed");
@@ -119,26 +142,25 @@ export class Camera {
   show(view) {
     this.view = view;
     const { clip, work, locked } = view;
-    const { camera, zones, arena, axes } = work.measuring;
-    const isDragged = Boolean(camera) && `${camera.dragged}` !== `${UNMOVED}`;
-    const isInPixels = Boolean(work.ruler || zones.length || arena || axes);
-    const place = isDragged ? "You have moved it in this one." : camera?.follows && PLACINGS[camera.placing];
-    $("camera-box").hidden = !camera;
-    $("camera-state").textContent = [SHARED, isInPixels && place].filter(Boolean).join(" ");
-    $("placing").checked = Boolean(camera?.follows);
+    const { camera } = work.measuring;
+    const sentences = [camera.is_shared && SHARED, this.isInPixels && STATES[camera.state], !camera.holds && WITHHELD];
+    $("camera-state").textContent = sentences.filter(Boolean).join(" ");
+    $("camera-state").className = camera.holds ? "note" : "warning";
+    $("camera-box").hidden = !camera.is_shared && !camera.state;
+    $("placing-row").hidden = $("camera-leave").hidden = !camera.is_shared;
+    $("placing").checked = camera.follows;
     $("setup-move").textContent = this.isMoving ? "Done moving" : "Move setup";
-    $("setup-move").disabled = locked || !isInPixels;
-    $("setup-back").hidden = !isDragged;
+    $("setup-move").disabled = locked || !this.isInPixels;
+    $("setup-back").hidden = camera.state !== "repaired";
+    $("setup-confirm").hidden = camera.holds;
     this.showRules();
-    const isWaiting = camera?.follows && camera.placing === "waiting" && !isDragged;
-    if (!isWaiting) this.asked = null;
-    else if (document.body.dataset.step === "measure") this.place(clip.session);
+    if (camera.is_due && document.body.dataset.step === "measure") this.place(`${clip.session} ${work.revision}`);
   }
 
-  place(session) {
-    if (this.asked === session) return;
-    this.asked = session;
-    own("POST", "/camera/place").then(this.on.catchUp, this.failed);
+  place(state) {
+    if (this.asked === state) return;
+    this.asked = state;
+    own("POST", "/camera/place").then(this.on.catchUp).catch(this.failed);
   }
 
   // Only when they change, so that what is being typed stays.
@@ -146,12 +168,12 @@ export class Camera {
     const { clip, work, locked } = this.view;
     const { trial, rest, min_confidence: cutOff } = work.measuring;
     for (const id of RULE_FIELDS) $(id).disabled = locked;
-    $("rest-unit").textContent = `${work.ruler?.unit ?? "px"}/s`;
+    $("rest-unit").textContent = `${work.measuring.scale?.unit ?? "px"}/s`;
     const rules = JSON.stringify([clip.session, trial, rest, cutOff]);
     if (rules !== this.shownRules) {
       const isAtTime = trial?.start_s > 0 || (trial?.start_s === 0 && trial.duration_s === null);
       const keepsTime = trial?.start_s === 0 && $("trial-begins").value === "time";
-      $("trial-begins").value = trial?.start_s === null ? "arena" : isAtTime || keepsTime ? "time" : "video";
+      $("trial-begins").value = trial?.start_s === "in_arena" ? "arena" : isAtTime || keepsTime ? "time" : "video";
       const values = { "trial-start": trial?.start_s, "trial-duration": trial?.duration_s, "cut-off": cutOff };
       Object.assign(values, { "rest-speed": rest?.speed, "rest-duration": rest?.duration_s });
       for (const [id, value] of Object.entries(values)) if (document.activeElement !== $(id)) $(id).value = value ?? "";

@@ -37,7 +37,7 @@ export class Measuring {
     this.camera = new Camera({ ...on, changed: on.render, begin: (start) => this.begin(start) });
     this.summary = new Summary((session, t) => on.visit(session, t).catch(failed));
     const clicks = {
-      measure: () => this.begin(() => this.ruler.begin(this.view.work.ruler)),
+      measure: () => this.begin(() => this.ruler.begin(this.chosen.scale)),
       axes: () => this.begin(() => this.axes.begin(this.chosen.axes, this.view.points.get(this.chosen.axes?.origin), this.placed(this.chosen.axes)?.origin)),
       fix: () => this.begin(() => { this.fixing = true; }),
       angle: () => this.begin(() => { [this.picked, this.picksPair] = [[], false]; }),
@@ -237,13 +237,13 @@ export class Measuring {
   }
 
   showControls() {
-    const { clip, work, points, locked, t } = this.view;
+    const { clip, points, locked, t } = this.view;
     const filed = clip.fps * clip.slowdown;
     const fps = this.chosen.fps ?? filed;
     const rate = fps === clip.fps ? `${rounded(fps)} frames/s` : `filmed at ${rounded(fps)} frames/s, played at ${rounded(clip.fps)}`;
     $("clip-facts").textContent = `${clip.width} × ${clip.height} px · ${clip.num_frames} frames · ${rate}`;
     $("time").textContent = `· ${this.timeOf(t).toFixed(Math.max(2, Math.min(9, Math.ceil(Math.log10(fps)))))} s`;
-    $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
+    $("measure").textContent = this.chosen.scale ? "Change scale" : "Set scale";
     $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
     $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
     for (const id of ["measure", "axes", "angle", "distance", "zone", "arena", "fix", "fps", "smoothing"]) $(id).disabled = locked;
@@ -383,12 +383,13 @@ export class Measuring {
 
   // What the stage draws over the frame, and whether its clicks are for a tool.
   get overlay() {
-    const { clip, work, points, t } = this.view;
+    const { clip, points, t } = this.view;
     if (!clip) return {};
     const plotted = this.quantity !== "confidence";
     const { camera } = this;
-    const ruler = camera.isMoving || (plotted && !isOfGroups(this.quantity) && !this.ruler.ends) ? work.ruler : null;
-    const ends = this.ruler.ends ?? (ruler && [camera.moved(...ruler.start), camera.moved(...ruler.end)]);
+    const showsRuler = camera.isMoving || (plotted && !isOfGroups(this.quantity) && !this.ruler.ends);
+    const ruler = showsRuler && this.chosen.scale?.ends ? this.chosen.scale : null;
+    const ends = this.ruler.ends ?? ruler?.ends.map((xy) => (this.chosen.camera.keeps_scale ? xy : camera.moved(...xy)));
     const drawZones = (context, place, pointer) => this.zones.draw(context, (x, y) => place(...camera.moved(x, y)), pointer);
     const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
     return {

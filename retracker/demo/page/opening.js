@@ -1,4 +1,4 @@
-// Files that are chosen or dropped: videos, projects, detectors, labels and tracks.
+// Files that are chosen or dropped: videos, projects, detectors, labels, tracks and setups.
 
 import { call, send, sendOwn, upload } from "./api.js";
 import { counted } from "./dom.js";
@@ -6,20 +6,21 @@ import { Welcome } from "./welcome.js";
 
 const MEGABYTE = 2 ** 20;
 const [NEEDS_VIDEO, OTHER_VIDEO] = [424, 409]; // the status of a project that was saved without its videos
-const KINDS = ["video", "project", "scheme", "points", "detector"]; // each may need those before it
+const KINDS = ["video", "project", "scheme", "points", "setup", "detector"]; // each may need those before it
 
 export class Opening {
-  // In `on`: videos, and the callbacks hasVideo(), hasDetector(), show(state), detector(file), change(ask), opened(kinds), toast(text, options)
+  // In `on`: videos, and the callbacks hasVideo(), hasDetector(), show(state), detector(file), setup(file), change(ask), opened(kinds), toast(text, options)
   constructor(on) {
     this.on = on;
     this.project = null; // a file that waits for its videos
     this.welcome = new Welcome({ files: (files) => this.open(files), example: () => this.example(), later: () => this.leave() });
   }
 
-  kindOf({ name }) {
+  async kindOf(file) {
+    const { name } = file;
     if (/\.safetensors$/i.test(name)) return "detector";
     if (/\.retracker$/i.test(name)) return "project";
-    if (/\.ya?ml$/i.test(name)) return "scheme";
+    if (/\.ya?ml$/i.test(name)) return /^\W*(Task|\w*bodyparts):/m.test((await file.text()).replaceAll("\0", "")) ? "scheme" : "setup"; // UTF-16 has zeros
     return this.welcome.hello.label_endings.some((ending) => name.toLowerCase().endsWith(ending)) ? "points" : "video";
   }
 
@@ -30,8 +31,9 @@ export class Opening {
     const opened = [];
     const waiting = this.project;
     this.session = null; // of the first video among them
+    const kinds = await Promise.all(sorted.map((file) => this.kindOf(file)));
     for (const kind of KINDS) {
-      for (const file of sorted.filter((one) => this.kindOf(one) === kind)) {
+      for (const file of sorted.filter((_, n) => kinds[n] === kind)) {
         await this.openOne(file, kind).then(() => opened.push(kind), (error) => errors.push(error));
       }
     }
@@ -48,7 +50,9 @@ export class Opening {
   async openOne(file, kind) {
     if (kind === "detector") return this.on.detector(file);
     if (kind === "scheme") return send("PUT", "api/workspace/scheme/file", file);
+    if (["points", "setup"].includes(kind) && !this.on.hasVideo()) throw new Error(`Open the video first, then ${file.name}`);
     if (kind === "points") return this.addPoints(file);
+    if (kind === "setup") return this.on.setup(file);
 
     const most = this.welcome.hello.max_upload_mb;
     if (file.size > most * MEGABYTE) throw new Error(`${file.name} is larger than ${most} MB, the limit of uploads: start the app with its folder`);
@@ -73,7 +77,6 @@ export class Opening {
 
   // The points of a table, or finished tracks, become points of the open video.
   async addPoints(file) {
-    if (!this.on.hasVideo()) throw new Error(`Open the video first, then ${file.name}`);
     const { list, session } = this.on.videos;
     const video = list.find((one) => one.session === session);
     const question = `In ${video?.name}, ${file.name} replaces the tracks of points that have the same names, and their labels in the same frames. Go on?`;

@@ -14,7 +14,7 @@ export class Ruler {
   }
 
   get placing() {
-    return this.ends !== null && this.ends.length < 2;
+    return this.ends !== null;
   }
 
   get task() {
@@ -30,7 +30,9 @@ export class Ruler {
   }
 
   click({ x, y }) {
-    this.ends.push([x, y]);
+    // A further click moves the nearer end.
+    const [one, other] = this.ends.map((end) => Math.hypot(end[0] - x, end[1] - y));
+    this.ends[this.ends.length < 2 ? this.ends.length : Number(other < one)] = [x, y];
     if (this.ends.length === 2) {
       $("ruler-form").hidden = false;
       $("ruler-length").select();

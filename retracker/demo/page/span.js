@@ -3,13 +3,13 @@
 const $ = (id) => document.getElementById(id);
 
 export class Span {
-  // Callbacks in `on`: moving(first, last) while a handle is held, set(first, last) when it is let go
+  // Callbacks in `on`: moving(first, last) while a handle is held, set({ first } or { last }) when it is let go
   constructor(on) {
     this.on = on;
     this.open(1);
     for (const id of ["first", "final"]) {
       $(id).addEventListener("input", () => this.on.moving(...this.read(id)));
-      $(id).addEventListener("change", () => this.on.set(...this.read(id)));
+      $(id).addEventListener("change", () => this.on.set(this.choice(id)));
     }
   }
 
@@ -25,12 +25,17 @@ export class Span {
     return [Number($("first").value), Number($("final").value)];
   }
 
-  show([first, last], locked) {
-    const whole = first === 0 && last === this.numFrames - 1;
+  // A handle that is pushed back to its end chooses nothing.
+  choice(id) {
+    const [first, last] = this.read(id);
+    return id === "first" ? { first: first || null } : { last: last === this.numFrames - 1 ? null : last };
+  }
+
+  show({ span: [first, last], chosen }, locked) {
     [$("first").value, $("final").value] = [first, last];
     $("first").disabled = $("final").disabled = locked;
     $("span-label").textContent = `frames ${first} – ${last}  ✕`;
-    $("span-label").hidden = whole;
+    $("span-label").hidden = chosen.every((t) => t === null);
     $("span-label").disabled = locked;
   }
 }

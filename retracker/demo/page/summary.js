@@ -1,6 +1,6 @@
 // The table of the study, and each video's paths over its arena. A row or a path leads to its video.
 
-import { stream } from "./api.js";
+import { call, stream } from "./api.js";
 import { $, counted, make } from "./dom.js";
 import { drawZone } from "./zones.js";
 
@@ -67,13 +67,21 @@ export class Summary {
     $("summary-bar").value = done / total;
     $("summary-status").textContent = `Measured ${done} of ${counted(total, "video")}`;
     if (!video) return;
-    this.figures.set(
-      video.session,
-      figureOf(video, () => this.open(video.session)),
-    );
+    const figure = figureOf(video, () => this.open(video.session));
+    this.figures.set(video.session, make("div", {}, figure, ...(video.is_placed ? [] : [this.confirmButton(video)])));
     if (video.jumps.length) $("summary-jumps").append(this.jumpsOf(video));
     const offered = new Set([...$("summary-part").options].map(({ value }) => value));
     $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));
+  }
+
+  confirmButton({ session }) {
+    const press = () =>
+      call("POST", `api/sessions/${session}/camera/confirm`).then(
+        () => this.measure(),
+        (error) => $("summary-notes").prepend(make("p", {}, error.message)),
+      );
+    const title = "The setup could not be placed here. Confirm it if it is right as it is shown.";
+    return make("button", { className: "primary", title, press }, "Setup is right");
   }
 
   jumpsOf({ session, name, jumps }) {

@@ -15,7 +15,7 @@ export class Zones {
     this.isArena = false; // that is what is being drawn
     this.aspect = 1; // a pixel's width by its height
     this.clicks = null; // of the zone that is being drawn
-    this.edited = null; // the zone that it replaces
+    this.edited = null; // the index of the zone that it replaces
     $("zone").addEventListener("click", () => this.begin(null));
     $("arena").addEventListener("click", () => this.begin(null, { isArena: true }));
     $("zone-set").addEventListener("click", () => this.finish());
@@ -37,11 +37,16 @@ export class Zones {
     return this.clicks.length ? this.clicks.length >= (this.isCircle ? 2 : 3) : this.edited !== null;
   }
 
+  // The server is told only which zones stay: it may have placed them elsewhere by now.
+  get kept() {
+    return this.zones.map(({ name }, index) => ({ name, index }));
+  }
+
   get task() {
     if (!this.placing) return "";
     if (this.isArena && this.isWhole) return this.isCircle ? "Press Enter" : "Click more corners, or press Enter";
     if (this.isArena && !this.isCircle) return "Click the corners of all that the animal can reach, walls included";
-    if (this.edited && !this.clicks.length) return "Rename the zone, or click to draw it anew";
+    if (this.edited !== null && !this.clicks.length) return "Rename the zone, or click to draw it anew";
     if (!this.isCircle)
       return this.isWhole ? "Click more corners, or type a name and press Enter" : "Click the zone's corners in turn";
     return ["Click the circle's centre", "Click a place on its edge", "Type its name, and press Enter"][
@@ -53,9 +58,9 @@ export class Zones {
     this.on.begin(() => {
       this.edited = edited;
       this.isArena = isArena;
-      $("zone-name").value = isArena ? "arena" : (edited?.name ?? "");
+      $("zone-name").value = isArena ? "arena" : (this.zones[edited]?.name ?? "");
       $("zone-name").readOnly = isArena;
-      if (edited) $("zone-shape").value = edited.corners ? "polygon" : "circle";
+      if (edited !== null) $("zone-shape").value = this.zones[edited].corners ? "polygon" : "circle";
       $("zone-form").hidden = false;
       this.setClicks([]);
     });
@@ -83,11 +88,10 @@ export class Zones {
     if (!this.isWhole) return;
     let number = 1;
     while (this.zones.some(({ name }) => name === `zone${number}`)) number += 1;
-    const shape = this.clicks.length ? this.shapeOf(this.clicks) : this.edited;
-    const zones = [...this.zones];
-    const place = zones.findIndex((zone) => JSON.stringify(zone) === JSON.stringify(this.edited));
+    const shape = this.clicks.length ? this.shapeOf(this.clicks) : { index: this.edited };
     const named = { ...shape, name: $("zone-name").value.trim() || `zone${number}` };
-    zones[place < 0 ? zones.length : place] = named;
+    const zones = this.kept;
+    zones[this.edited ?? zones.length] = named;
     if (await this.on.set(this.isArena ? { arena: named } : { zones })) this.close();
   }
 
@@ -104,8 +108,9 @@ export class Zones {
     this.aspect = aspect;
     const entry = (zone) => {
       const isArena = zone === arena;
-      const edit = () => this.begin(isArena ? null : zone, { isArena });
-      const remove = () => this.on.set(isArena ? { arena: null } : { zones: zones.filter((other) => other !== zone) });
+      const index = zones.indexOf(zone);
+      const edit = () => this.begin(isArena ? null : index, { isArena });
+      const remove = () => this.on.set(isArena ? { arena: null } : { zones: this.kept.toSpliced(index, 1) });
       const title = isArena ? "Draw the arena anew" : "Rename this zone, or draw it anew";
       const name = make("button", { disabled, title, press: edit }, zone.name);
       const ariaLabel = isArena ? "Remove the arena" : `Remove the zone ${zone.name}`;

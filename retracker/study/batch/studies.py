@@ -42,7 +42,7 @@ def result_names(args: TrackOptions, videos: Sequence[str]) -> list[str]:
     for video, name in zip(videos, names, strict=True):
         files = files_named(args.out, name, video)
         if study and "npz" in files.existing() and "npz" not in files.written:
-            restore_record(study.about(Path(video)), Result.among(files))
+            restore_record(study.record(Path(video)), Result.among(files))
     return names
 
 

@@ -19,7 +19,6 @@ from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
 from retracker.results.review import APPROVED
 from retracker.study.errors import UserError, naming
-from retracker.study.project.descriptions import SETTLED, About, edits_hash
 from retracker.study.project.detector import (
     columns_by_animal,
     in_order,
@@ -29,9 +28,11 @@ from retracker.study.project.detector import (
 )
 from retracker.study.project.opened_tracks import check_video, open_tracks
 from retracker.study.project.points import MOVED_PX, TRACK, Anchor, Kind, Point, entries_of, point_names
+from retracker.study.project.records import PointEntry, VideoRecord, edits_hash
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.store import share_detected
+from retracker.study.project.stored_work import SETTLED
 from retracker.study.results.result_folder import Result
 
 
@@ -40,15 +41,14 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
     with session.lock:
         if not session.is_loaded or session.job.active or not _is_new(session, result):
             return
-        about = session.stored or {}
-        is_own = bool(about.get("points") or about.get("result"))
-        path = result.path if _is_only_copy(result, about, is_own=is_own) else result.unreviewed
+        own = session.stored if session.stored and (session.stored.points or session.stored.result) else None
+        path = result.path if _is_only_copy(result, own) else result.unreviewed
         try:
             with naming(path, path.name):
                 tracks = read_tracks(path)
             check_video(tracks, session.clip, path.name)
             # A video that nobody has worked on needs no copy of its result.
-            with nullcontext() if is_own or session.edited else session.derived():
+            with nullcontext() if own or session.edited else session.derived():
                 _apply(
                     session,
                     result,
@@ -65,15 +65,15 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
             session.forget_history()  # undoing an answer must not bring back the earlier tracks
 
 
-def _is_only_copy(result: Result, about: About, *, is_own: bool) -> bool:
+def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
     """Whether a result's file holds what the project and the detector's own tracks cannot give again."""
     if result.review is None or not (result.contents.run and result.is_recorded):
         return True
-    if not is_own:  # the project does not know this video
+    if record is None:  # the project does not know this video
         return bool(result.review.edits)
-    has_columns = any(entry.get("column") is not None for entry in about["points"])  # version 5 has none
-    is_current = about.get("result") == result.identity and result.review.edits == edits_hash(about)
-    return is_current and bool(about["points"]) and not has_columns
+    has_columns = any(entry.get("column") is not None for entry in record.points)  # version 5 has none
+    is_current = record.result == result.identity and result.review.edits == edits_hash(record)
+    return is_current and bool(record.points) and not has_columns
 
 
 def _apply(
@@ -101,8 +101,8 @@ def _is_new(session: Session, result: Result) -> bool:
     if session.result == result.identity:
         return False
     if not result.contents.run:  # the app has written it, so it serves only if the session's own are lost
-        about = session.stored or {}
-        is_expected = not about.get("frames") or any(entry.get("tracks") for entry in about["points"])
+        record = session.stored
+        is_expected = record is None or not record.was_opened or record.has_tracks
         return is_expected and session.is_stored and not any(one.has_track for one in session.points.values())
     return not (_is_only_a_part(session, result) or _repeats_reviewed(session, result))
 
@@ -131,7 +131,7 @@ def _lost_points(session: Session) -> list[Point]:
 
 def _can_replay(session: Session, result: Result, tracks: TrackResult) -> bool:
     """Whether lost tracks were made from these. Other keyframes may name several animals otherwise."""
-    earlier = (session.stored or {}).get("result", "")
+    earlier = session.stored.result if session.stored else ""
     is_same = earlier == result.identity or (result.repeats(earlier) and len(columns_by_animal(tracks)) < 2)
     columns = [point.column for point in session.points.values() if point.column is not None]
     return is_same and bool(_lost_points(session)) and max(columns) < tracks.visible.shape[1]
@@ -145,13 +145,13 @@ def _replay(session: Session, result: TrackResult) -> None:
     for t, partners in session.work.exchanges:
         pairs = [pair for pair in partners.items() if tracks.keys() >= set(pair)]
         tracks |= {key: np.concatenate([tracks[key][:t], tracks[other][t:]]) for key, other in pairs}
-    described = {entry["id"]: entry for entry in session.stored["points"]}
+    described = {entry["id"]: entry for entry in session.stored.points}
     session.amend(
         _answered(point, tracks[point.key], described[point.key]) for point in _lost_points(session)
     )
 
 
-def _answered(point: Point, detected: np.ndarray, entry: About) -> Point:
+def _answered(point: Point, detected: np.ndarray, entry: PointEntry) -> Point:
     """Put a point's labels and its settled intervals into a copy of the detector's track."""
     labels = point.with_wrong([]).labels
     track = _through(labels, detected)

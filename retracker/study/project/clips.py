@@ -1,7 +1,6 @@
 """A video as the browser app reads it: its metadata, and its frames as JPEG."""
 
 from collections import OrderedDict
-from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from pathlib import Path
@@ -15,7 +14,6 @@ from torch import Tensor
 
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.timing import lacks_capture_rate
-from retracker.media.units import Scale
 from retracker.media.video import probe, read_frames, scan_packets
 from retracker.study.errors import NotFound, UserError, naming
 from retracker.study.project.points import Anchor
@@ -32,23 +30,6 @@ class ListedVideo(NamedTuple):
     path: Path
     name: str
     num_bytes: int
-
-
-class Ruler(NamedTuple):
-    """A known length in the picture, and its ends (px)."""
-
-    start: Sequence[float]
-    end: Sequence[float]
-    length: float
-    unit: str
-
-    @staticmethod
-    def of(start: Sequence[float], end: Sequence[float], length: float, unit: str) -> Ruler:
-        """Read a stored one, which placing may have moved out of the frame. Raises ValueError."""
-        (x0, y0), (x1, y1) = start, end
-        ruler = Ruler((float(x0), float(y0)), (float(x1), float(y1)), float(length), str(unit))
-        Scale.between(*ruler)
-        return ruler
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -81,21 +62,6 @@ class SessionClip:
         if not (0 <= x <= self.size[1] and 0 <= y <= self.size[0]):  # also for NaN
             raise UserError(f"the point ({x:g}, {y:g}) lies outside the frame of {format_size(self.size)}")
         return Anchor(t, float(x), float(y))
-
-    def ruler(self, start: Sequence[float], end: Sequence[float], length: float, unit: str) -> Ruler:
-        """Raises UserError if it lies outside the frame, or gives no scale."""
-        ruler = Ruler(self.anchor(0, *start)[1:], self.anchor(0, *end)[1:], float(length), str(unit))
-        try:
-            self.scale(ruler)
-        except ValueError as error:
-            raise UserError(str(error)) from error
-        return ruler
-
-    def scale(self, ruler: Ruler | None) -> Scale:
-        """The scale of a ruler, or px without one."""
-        if ruler is None:
-            return Scale(unit_per_px=1.0, unit="px", pixel_aspect=float(self.pixel_aspect))
-        return Scale.between(*ruler, float(self.pixel_aspect))
 
 
 def open_clip(path: Path, name: str) -> SessionClip:

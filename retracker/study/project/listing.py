@@ -46,8 +46,8 @@ def work_done(session: Session, scheme: Scheme, detector_names: tuple[str, ...])
         kinds = {point.kind for point in work.points.values() if point.has_track}
         detected, result = share_detected(work), session.result
     else:
-        kinds = {Kind(entry["kind"]) for entry in session.stored["points"] if entry.get("tracks")}
-        detected, result = session.stored.get("detected", 0.0), session.stored.get("result", "")
+        kinds = {Kind(entry["kind"]) for entry in session.stored.points if entry.get("tracks")}
+        detected, result = session.stored.detected, session.stored.result
     if scheme.look_alike and len(scheme.animals) > 1 and detected < 1:  # labels are in any order at first
         first = min((t for _, t, _, _ in keyframes), default=0)
         keyframes = tuple(row for row in keyframes if row[1] == first)

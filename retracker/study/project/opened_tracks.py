@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import replace
-from math import isclose
+from math import inf, isclose
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +29,7 @@ from retracker.study.project.points import (
     point_names,
 )
 from retracker.study.project.questions import open_questions
+from retracker.study.project.records import Chosen
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of
 from retracker.types import Reason, VideoTracks
@@ -90,10 +91,10 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
 
     changes: dict[str, Any] = {}
     if not session.points:
-        changes["span"] = range(int(frames.min()), int(frames.max()) + 1)
+        first, last = int(frames.min()), int(frames.max())
+        changes["chosen"] = Chosen(first or None, last if last + 1 < clip.num_frames else None)
         fps = result.fps and result.fps * int(np.diff(frames[:2]).max(initial=1))
-        if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
-            changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
+        changes |= _at_rate(session, fps) if fps else {}
     kind = Kind.DETECTED if is_npz(name) and _is_detected(result) else Kind.TRACKED
     anchors = _anchors(result, clip, kind, is_table=not is_npz(name))
     columns = [n for n, own in enumerate(anchors) if own or kind is Kind.DETECTED]
@@ -135,6 +136,15 @@ def check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
     if frames.min() < 0 or frames.max() >= clip.num_frames:
         covered = f"{frames.min()} to {frames.max()}, but {clip.name} has 0 to {clip.num_frames - 1}"
         raise UserError(f"{name}: has tracks of the frames {covered}")
+
+
+def _at_rate(session: Session, fps: float) -> dict[str, Any]:
+    """The edit by which a video gets the rate of its tracks. The others of its camera keep theirs."""
+    rates = session.clip.fps * session.clip.slowdown, session.setup.fps
+    if any(rate and isclose(fps, rate, rel_tol=1e-3) for rate in rates) or not 0 < fps < inf:
+        return {}
+    setup, link = session.own_setup()
+    return {"setup": replace(setup, fps=fps), "link": link}
 
 
 def _mark_rejected(session: Session, keys: dict[int, int], result: VideoTracks) -> None:

@@ -28,17 +28,19 @@ from retracker.media.labels.formats.project import (
     video_member,
     videos_of,
 )
-from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.study.errors import Conflict, MissingVideo, UserError
 from retracker.study.project.clips import ListedVideo, SessionClip
-from retracker.study.project.descriptions import UNREADABLE, describe, work_of
-from retracker.study.project.measuring import Measuring
-from retracker.study.project.points import MAX_NAME, TRACK, TRACK_FIELDS, Kind, Point, checked_name
+from retracker.study.project.migrations import migrated
+from retracker.study.project.points import MAX_NAME, TRACK, TRACK_FIELDS, Point, checked_name
+from retracker.study.project.records import VideoRecord
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Session, Work
+from retracker.study.project.session import Session, Work, new_setup_key
+from retracker.study.project.stored_work import UNREADABLE, record_of_work, work_of
+from retracker.study.setup.entries import Entries, entries_of, setup_from
+from retracker.study.setup.links import SetupLink
+from retracker.study.setup.setups import NO_SETUP, Setup, follows_point, is_shared
 
 FORMAT = "retracker project"
-SHARED_VERSION = 4  # the first with several videos, a scheme or a detector
 TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
@@ -62,13 +64,12 @@ def write_project(
     path = session.folder / f"{token_hex(8)}{SUFFIX}"
     videos = {}  # by their prefixes
     with zipfile.ZipFile(path, "w") as archive:
-        descriptions, versions = [], []
+        records = []
         for n, one in enumerate(chain([session], others)):
             videos[prefix_of(n)] = one.video
-            descriptions.append(_write_work(archive, prefix_of(n), one))
-            versions.append(least_version(one.work))
-        first, *rest = descriptions
-        shared: dict[str, Any] = {"others": rest} if rest else {}
+            records.append(_write_work(archive, prefix_of(n), one))
+        first, *rest = (record.to_json() for record in records)
+        shared: dict[str, Any] = {"others": rest, "setups": setups_json(session.setups, records)}
         if scheme is not None and scheme.points:
             shared["scheme"] = asdict(scheme)
         if detector is not None:
@@ -76,12 +77,11 @@ def write_project(
             detector[1].save(file := path.with_suffix(".safetensors"))
             archive.write(file, DETECTOR)
             file.unlink()
-        version = max(SHARED_VERSION if shared else 1, *versions)
-        about = {"format": FORMAT, "version": version, **first, "settings": settings, **shared}
+        about = {"format": FORMAT, "version": VERSION, **first, "settings": settings, **shared}
         archive.writestr(ABOUT, json.dumps(about, indent=1, ensure_ascii=False), zipfile.ZIP_DEFLATED)
 
         sizes = [member.compress_size for member in archive.infolist()]
-        sizes += [video["film"]["bytes"] for video in (first, *rest)]
+        sizes += [record.video.bytes for record in records]
         with_videos = sum(sizes) + HEADER_BYTES * len(sizes) <= limit
         with_videos &= all(map(is_in_place, videos.values()))
         for prefix, video in videos.items() if with_videos else ():
@@ -89,18 +89,24 @@ def write_project(
     return path, with_videos
 
 
-def _write_work(archive: zipfile.ZipFile, prefix: str, session: Session) -> dict[str, Any]:
-    """Add the tracks of a video, and return its description."""
+def setups_json(setups: Mapping[str, Setup], records: Iterable[VideoRecord]) -> dict[str, Entries]:
+    """Describe the setups that some videos are linked to."""
+    keys = dict.fromkeys(record.link.key for record in records if record.link.key)
+    return {key: entries_of(setups.get(key, NO_SETUP)) for key in keys}
+
+
+def _write_work(archive: zipfile.ZipFile, prefix: str, session: Session) -> VideoRecord:
+    """Add the tracks of a video, and return its record."""
     with session.lock:
         clip, points = session.clip, list(session.points.values())
-        about = describe(session)
+        record = record_of_work(session)
         tracks = [point.track.copy() for point in points]
     archive.writestr(prefix + TRACKS, _packed(points, tracks, clip))
 
     with suppress(OSError):  # a video that was moved away or replaced must not cost the labels
         if is_in_place(session.video):
             session.digest = digest_of(clip.path)
-    return about | {"film": about["film"] | {"sha256": session.digest}}
+    return replace(record, video=replace(record.video, sha256=session.digest))
 
 
 def is_in_place(video: ListedVideo) -> bool:
@@ -114,26 +120,6 @@ def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: Session
         file, **arrays, ids=[p.key for p in points], names=[p.name for p in points], size=clip.size
     )
     return file.getvalue()
-
-
-def least_version(work: Work) -> int:
-    """The oldest version that holds all of the work, so that older releases open what they can."""
-    chosen = work.measuring
-    has_united_zones = len({zone.name for zone in chosen.zones}) < len(chosen.zones)
-    has_crossing = any(getattr(zone, "may_cross", False) for zone in chosen.zones)
-    has_rules = (chosen.arena, chosen.trial, chosen.rest, chosen.min_confidence) != (None,) * 4
-    if has_united_zones or has_crossing or has_rules or chosen.camera:
-        return 7
-    if work.measuring.zones or work.measuring.distances:
-        return 6
-    points = work.points.values()
-    if any(point.individual not in (None, "", NO_ANIMAL) for point in points):  # older ones guess its parts
-        return 5
-    if any(point.predicted or point.occluded for point in points):
-        return 4
-    if any(point.kind is not Kind.TRACKED for point in points) or work.measuring.followed:
-        return 3
-    return 2 if work.measuring != Measuring() or any(point.wrong for point in points) else 1
 
 
 def max_bytes(num_frames: int, num_points: int) -> int:
@@ -159,35 +145,37 @@ class Project:
         with self._reading() as archive:
             if archive.getinfo(ABOUT).file_size > MAX_ABOUT_BYTES:
                 raise ValueError("its description is too long")
-            self.about = json.loads(archive.read(ABOUT))
-            self.version = version = index(self.about["version"])
+            about = json.loads(archive.read(ABOUT))
+            version = index(about["version"])
         if version > VERSION:
             raise UserError(f"{name}: was saved by a newer ReTracker (version {version} of the format)")
         with self._reading():
-            self._turn_to("", self.about)
-            self.scheme = Scheme().updated(self.about.get("scheme", {}))
-            self.detector_name = checked_name(self.about.get("detector", "")[-MAX_NAME:])
-            self.study = dict(self.about.get("study", {}))  # if its tracks and its detector lie beside it
+            about = migrated(about)
+            self._records = {prefix: VideoRecord.from_json(one) for prefix, one in videos_of(about).items()}
+            self._turn_to("")
+            self.setups = {key: setup_from(entries) for key, entries in about["setups"].items()}
+            if not {record.link.key for record in self._records.values()} <= {"", *self.setups}:
+                raise ValueError("a video's setup is missing")
+            if any(map(follows_point, self.setups.values())):
+                raise ValueError("a setup names a point")
+            self.scheme = Scheme().updated(about.get("scheme", {}))
+            self.detector_name = checked_name(about.get("detector", "")[-MAX_NAME:])
+            self.study = dict(about.get("study", {}))  # if its tracks and its detector lie beside it
             self.renamed = {tuple(former): tuple(role) for former, role in self.study.get("renamed", ())}
-            self.settings = dict(self.about["settings"])
+            self.settings = dict(about["settings"])
             json.dumps(self.settings, ensure_ascii=False, allow_nan=False).encode()  # as the page gets them
 
     def videos(self) -> list[Project]:
         """A reader for each video."""
-        readers = []
-        with self._reading():
-            for prefix, about in videos_of(self.about).items():
-                readers.append(copy(self))
-                readers[-1]._turn_to(prefix, about)
+        readers = [copy(self) for _ in self._records]
+        for reader, prefix in zip(readers, self._records, strict=True):
+            reader._turn_to(prefix)
         return readers
 
-    def _turn_to(self, prefix: str, about: dict[str, Any]) -> None:
-        self._prefix, self.about = prefix, about
-        self._video = about["film"]
-        self.video_name = checked_name(self._video["name"][-MAX_NAME:])
-        self._digest = self._video["sha256"]
-        self.num_bytes = int(self._video["bytes"])
-        self.suggested = list(map(index, about.get("suggested", ())))
+    def _turn_to(self, prefix: str) -> None:
+        self._prefix, self.record = prefix, self._records[prefix]
+        self.video = self.record.video
+        self.video_name = checked_name(self.video.name[-MAX_NAME:])
 
     @contextmanager
     def _reading(self) -> Iterator[zipfile.ZipFile]:
@@ -204,11 +192,11 @@ class Project:
 
     def is_of(self, video: Path) -> bool:
         """Whether this is the file that the project was saved with."""
-        if not video.is_file() or video.stat().st_size != self.num_bytes:
+        if not video.is_file() or video.stat().st_size != self.video.bytes:
             return False
-        if sample := self._video.get("sample"):
+        if sample := self.video.sample:
             return sample_of(video) == sample
-        return digest_of(video) == self._digest if self._digest else video.name == self._video["name"]
+        return digest_of(video) == self.video.sha256 if self.video.sha256 else video.name == self.video.name
 
     def extract_video(self, folder: Path, open_videos: Iterable[Path]) -> Path:
         """The video in ``folder``, out of the project or else copied from one of ``open_videos``.
@@ -221,7 +209,7 @@ class Project:
                 with archive.open(inside) as source, (folder / VIDEO).open("wb") as target:
                     copyfileobj(source, target)
                 return folder / VIDEO
-            megabytes = max(0.1, self.num_bytes / 2**20)
+            megabytes = max(0.1, self.video.bytes / 2**20)
         for path in open_videos:
             if self.is_of(path):
                 return Path(copyfile(path, folder / VIDEO))
@@ -241,16 +229,26 @@ class Project:
         with session.lock:
             if session.edited:
                 raise Conflict("there are points already: open the project by itself")
-            session.restore(work, self.settings)
-        session.suggested = frozenset(t for t in self.suggested if 0 <= t < session.clip.num_frames)
+            session.restore(replace(work, link=self._link_among(session.setups)), self.settings)
+        session.suggested = frozenset(t for t in self.record.suggested if 0 <= t < session.clip.num_frames)
         return remark
+
+    def _link_among(self, setups: dict[str, Setup]) -> SetupLink:
+        """Add the video's setup to those that are open. It replaces none, as that of an older save would."""
+        link = self.record.link
+        if not link.key:
+            return link
+        setup = self.setups[link.key]
+        equal = (key for key, other in setups.items() if is_shared(setup) and other == setup)
+        key = next(equal, None) or (new_setup_key() if link.key in setups else link.key)
+        setups[key] = setup
+        return replace(link, key=key)
 
     def work_on(self, clip: SessionClip) -> tuple[Work, str]:
         """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
-        with self._reading():
-            width, height = int(self._video["width"]), int(self._video["height"])
-            num_frames = int(self._video["num_frames"]) if self.about["frames"] else clip.num_frames
-        same = self.is_of(clip.path) if self.study else self._digest == digest_of(clip.path)
+        height, width = self.video.height, self.video.width
+        num_frames = self.video.num_frames or clip.num_frames
+        same = self.is_of(clip.path) if self.study else self.video.sha256 == digest_of(clip.path)
         if same and 0 < num_frames < clip.num_frames:  # tracking has found it shorter than it declares
             clip = replace(clip, num_frames=num_frames)
         if (height, width, num_frames) != (*clip.size, clip.num_frames):
@@ -259,12 +257,12 @@ class Project:
             message = f"{clip.name}: {self.name} belongs to {expected}; this has {got}"
             raise Conflict(message)
         with self._reading() as archive:
-            work = work_of(self.about, clip, self._tracks(archive, clip))
+            work = work_of(self.record, clip, self._tracks(archive, clip))
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
         return work, "" if same else remark
 
     def _tracks(self, archive: zipfile.ZipFile, clip: SessionClip) -> dict[int, np.ndarray]:
-        entries = self.about["points"]
+        entries = self.record.points
         if self.study or not entries:
             return {}
         tracks = np.zeros((len(entries), clip.num_frames), TRACK)

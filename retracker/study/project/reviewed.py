@@ -22,8 +22,8 @@ from retracker.results.review import DISMISSED
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import SessionClip
-from retracker.study.project.descriptions import About, edits_hash
 from retracker.study.project.questions import open_questions
+from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of, tracked_result
@@ -60,33 +60,35 @@ def doubts_of(session: Session) -> Doubts:
     return doubts
 
 
-def is_behind(about: About | None, edits: str, result: Result | None, former: Collection[Role]) -> bool:
+def is_behind(
+    record: VideoRecord | None, edits: str, result: Result | None, former: Collection[Role]
+) -> bool:
     """Tell whether a video's file lacks the edits of this hash, or has a point under a former name."""
     if result is None:
-        return about is not None and any(point.get("tracks") for point in about["points"])
+        return record is not None and record.has_tracks
     if result.has_queries and result.review is None:  # the app has never shown these tracks
         return False
     if edits:
         return result.review is None or result.review.edits != edits
-    if were_removed(about, result):
+    if were_removed(record, result):
         return result.review is not None and (not result.contents.run or result.unreviewed != result.path)
     return bool(result.contents.run) and any(role in former for role in result.roles)
 
 
-def were_removed(about: About | None, result: Result) -> bool:
+def were_removed(record: VideoRecord | None, result: Result) -> bool:
     """Tell whether the user has removed all the points of this result."""
-    if about is None or about["points"] or not about["frames"]:
+    if record is None or record.points or not record.was_opened:
         return False
-    return about.get("result") == result.identity or (result.is_recorded and not result.contents.run)
+    return record.result == result.identity or (result.is_recorded and not result.contents.run)
 
 
-def restore_record(about: About | None, result: Result | None) -> bool:
+def restore_record(record: VideoRecord | None, result: Result | None) -> bool:
     """Give a reviewed result its lost record, by the run that the project names. Return whether it did."""
-    if about is None or result is None or result.is_recorded:
+    if record is None or result is None or result.is_recorded:
         return False
-    if result.review is None or result.review.edits != edits_hash(about):
+    if result.review is None or result.review.edits != edits_hash(record):
         return False
-    contents = result.as_run(about.get("result", ""))
+    contents = result.as_run(record.result)
     files_named(result.path.parent, result.name, result.video.place).record("npz", contents)
     return True
 
@@ -143,7 +145,7 @@ class ResultWriter(NamedTuple):
         if not any(of_run or point.has_track for point in points):
             return None
         tracks, known = result_of(session, session.points, frames)
-        tracks = _at_rate_of_file(tracks, session.clip) if session.work.measuring.fps else tracks
+        tracks = _at_rate_of_file(tracks, session.clip) if session.setup.fps else tracks
         tracks = replace(tracks, edges=self.scheme.edges, ids=None if of_run else tracks.ids)
         if not of_run or of_run == frames:
             return tracks, known

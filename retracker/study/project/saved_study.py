@@ -15,13 +15,14 @@ from retracker.media.labels.formats.project import PROJECT, SUFFIX
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt, present_names
 from retracker.study.project.clips import ListedVideo
-from retracker.study.project.descriptions import UNREADABLE, About, edits_hash
 from retracker.study.project.listing import UNUSED, KeyframeRows, WorkDone, work_done
 from retracker.study.project.project_file import Project
+from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.reviewed import ResultWriter, is_behind
 from retracker.study.project.session import Session
 from retracker.study.project.sources import contents_of
-from retracker.study.project.store import SHARED, Store
+from retracker.study.project.store import Store
+from retracker.study.project.stored_work import UNREADABLE
 from retracker.study.results.contents import KnownVideo, moved_videos
 from retracker.study.results.following import ENDING, moved_results
 from retracker.study.results.output_names import output_names, owner_of
@@ -86,16 +87,17 @@ class SavedStudy:
         self.project = path
         self._home = path.parent.resolve()
         self.source = self._home / Path(project.study["source"]).name
+        self.setups = dict(project.setups)
         self.has_detector = bool(project.detector_name)
         self._writer = ResultWriter(results_folder(path), project.scheme, project.renamed)
         self._store = Store(self._home, self._writer.out)
         self._described = {
-            Path(os.path.normpath(self._home / one.about["film"]["path"])): one for one in project.videos()
+            Path(os.path.normpath(self._home / one.video.path)): one for one in project.videos()
         }
         self._by_place = {place.resolve(): one for place, one in self._described.items()}
         self._by_size: dict[int, list[Path]] = {}
         for place, one in self._by_place.items():
-            self._by_size.setdefault(one.num_bytes, []).append(place)
+            self._by_size.setdefault(one.video.bytes, []).append(place)
 
     def videos(self) -> list[Path]:
         """List the videos that the app would open."""
@@ -103,41 +105,42 @@ class SavedStudy:
         places = {video.resolve() for video in videos}
         return videos + [one for one in self._described if one.is_file() and one.resolve() not in places]
 
-    def about(self, video: Path) -> About | None:
-        """Find a video's description: by its path, or by its contents if it has moved."""
+    def record(self, video: Path) -> VideoRecord | None:
+        """Find a video's record: by its path, or by its contents if it has moved."""
         found = self._by_place.get(video.resolve())
         if video.is_file() and not (found and found.is_of(video)):
             found = self._moved_to(video)
-        return {key: value for key, value in found.about.items() if key not in SHARED} if found else None
+        return found.record if found else None
 
     def _moved_to(self, video: Path) -> Project | None:
         alike = ((place, self._by_place[place]) for place in self._by_size.get(video.stat().st_size, ()))
         left = {place: one for place, one in alike if one.is_of(video) and not one.is_of(place)}
-        if len(left) > 1:  # identical videos get their descriptions in the way that they get their results
+        if len(left) > 1:  # identical videos get their records in the way that they get their results
             known = {place: KnownVideo(str(place), video.stat().st_size, sample_of(video)) for place in left}
             moved = moved_videos(known, [*self.videos(), video])
             left = {place: left[place] for place, present in moved.items() if present.samefile(video)}
         return next(iter(left.values()), None)
 
-    def descriptions(self, videos: Iterable[Path]) -> dict[Path, About | None]:
+    def records(self, videos: Iterable[Path]) -> dict[Path, VideoRecord | None]:
         """Describe videos as the app's next start will: one that was closed or missing is in a copy."""
-        about = {video: self.about(video) for video in videos}
+        records = {video: self.record(video) for video in videos}
         for path in copies_of(self.project):
-            if lacking := [video for video in about if about[video] is None]:
+            if lacking := [video for video in records if records[video] is None]:
                 with suppress(*UNREADABLE):  # a damaged copy does not cost the table
                     copy = SavedStudy(path, Project(path, str(path)))
-                    about |= {video: copy.about(video) for video in lacking}
-        return about
+                    records |= {video: copy.record(video) for video in lacking}
+                    self.setups = copy.setups | self.setups
+        return records
 
-    def work_done(self, video: Path, about: About | None) -> WorkDone:
+    def work_done(self, video: Path, record: VideoRecord | None) -> WorkDone:
         """Tell what people have done to a video, as far as that can be read."""
         with suppress(UserError):
-            return work_done(self._session(video, about), self._writer.scheme, ()) if about else UNUSED
+            return work_done(self._session(video, record), self._writer.scheme, ()) if record else UNUSED
         return UNUSED
 
     def is_behind(self, video: Path, result: Result | None) -> bool:
-        about = self.about(video)
-        return is_behind(about, edits_hash(about), result, self._writer.former)
+        record = self.record(video)
+        return is_behind(record, edits_hash(record), result, self._writer.former)
 
     def keyframes(self, video: Path, detector: Detector) -> KeyframeRows:
         """List the labels through which the app would track a video."""
@@ -145,7 +148,7 @@ class SavedStudy:
             return ()
         scheme = self._writer.scheme
         names, _ = present_names(detector.names, detector.points, scheme, self._writer.renamed)
-        return work_done(self._session(video, self.about(video)), scheme, tuple(names)).keyframes
+        return work_done(self._session(video, self.record(video)), scheme, tuple(names)).keyframes
 
     def update(self, video: Path, name: str) -> str:
         """Write a video's result if it lacks edits, and return a remark. Raises ValueError if that fails."""
@@ -156,7 +159,7 @@ class SavedStudy:
         if not video.exists():
             raise ValueError(f"{video.name}: its result file lacks the latest edits, which need the video")
         try:
-            session = self._session(video, self.about(video))
+            session = self._session(video, self.record(video))
             had_exchanges = bool(session.work.exchanges)
             if result is not None:
                 adopt(session, result, writer.scheme, writer.renamed)
@@ -169,10 +172,10 @@ class SavedStudy:
             return "its exchanges of animals belonged to the earlier tracks; review its touches again"
         return ""
 
-    def _session(self, video: Path, about: About | None) -> Session:
-        num_bytes = about["film"]["bytes"] if about else video.stat().st_size
-        session = Session(ListedVideo(video, video.name, num_bytes), self._writer.out)
-        session.stored = about
+    def _session(self, video: Path, record: VideoRecord | None) -> Session:
+        num_bytes = record.video.bytes if record else video.stat().st_size
+        session = Session(ListedVideo(video, video.name, num_bytes), self._writer.out, dict(self.setups))
+        session.stored = record
         session.on_load = self._store.load
         return session
 

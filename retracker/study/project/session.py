@@ -1,12 +1,13 @@
 """Sessions: one video each, with its frame cache, points and undo history."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import count, islice, pairwise, zip_longest
 from pathlib import Path
+from secrets import token_hex
 from threading import RLock
-from typing import Any
+from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import numpy as np
@@ -15,12 +16,15 @@ from torch import Tensor
 
 from retracker.media.video import iterate_timed
 from retracker.study.errors import Conflict, NotFound, UserError
-from retracker.study.project.clips import FrameCache, ListedVideo, Ruler, SessionClip, open_clip
+from retracker.study.project.clips import FrameCache, ListedVideo, SessionClip, open_clip
 from retracker.study.project.detector import Exchange
 from retracker.study.project.job import Job
 from retracker.study.project.measuring import Measuring
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
 from retracker.study.project.points import Anchor, Kind, Point, Segment
+from retracker.study.project.records import Chosen, VideoRecord
+from retracker.study.setup.links import SetupLink
+from retracker.study.setup.setups import NO_SETUP, OF_ITS_VIDEO, Setup, placed_setup, taking, without
 from retracker.tracking.queries import grid_points
 
 MAX_UNDO = 100
@@ -35,10 +39,16 @@ class Work:
     """The state that undo and redo restore."""
 
     points: dict[int, Point]
-    span: range  # the frames to track and to save
-    ruler: Ruler | None = None
+    num_frames: int
+    chosen: Chosen = Chosen()
+    link: SetupLink = SetupLink()
     measuring: Measuring = Measuring()
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
+
+    @property
+    def span(self) -> range:
+        """The frames to track and to save."""
+        return self.chosen.among(self.num_frames)
 
     def is_as(self, other: Work) -> bool:
         return self.points is other.points and replace(self, points={}) == replace(other, points={})
@@ -49,14 +59,25 @@ class Work:
         return replace(work, measuring=work.measuring.among(work.points))
 
 
+class Step(NamedTuple):
+    """What an edit has replaced."""
+
+    work: Work
+    setups: Mapping[str, Setup]  # the one that it has changed, if it has
+
+
 class Session:
     """The work on one clip. Edit it with ``lock`` held; edits raise UserError while points are tracked.
 
     The video and the work are loaded when they are needed, and can be unloaded once the work is stored.
     """
 
-    def __init__(self, video: SessionClip | ListedVideo, folder: Path) -> None:
+    def __init__(
+        self, video: SessionClip | ListedVideo, folder: Path, setups: dict[str, Setup] | None = None
+    ) -> None:
+        """``setups`` are those of its project, which it shares with the other sessions."""
         self.video = ListedVideo(video.path, video.name, video.num_bytes)
+        self.setups = {} if setups is None else setups
         self.folder, self.job = folder, Job(0)
         self.job.future.set_result(None)
         self.frames, self.lock = FrameCache(), RLock()
@@ -67,13 +88,13 @@ class Session:
         self._changed_in: dict[int, int] = {}  # the revision of each point's last change
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
         self.times: dict[int, float] = {}  # s, of the frames that were decoded
-        self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
+        self.history: dict[str, list[Step]] = {"undo": [], "redo": []}
         self.was_tracked = False
         self.suggested: frozenset[int] = frozenset()  # frames to label
         self.result = ""  # identifies the result on disk from which it has taken tracks
         self.fault = ""  # why its video or that result cannot be opened
         self.digest = ""  # the video's hash, once it has been needed
-        self.stored: dict[str, Any] | None = None  # the description from which the work is loaded
+        self.stored: VideoRecord | None = None  # from which the work is loaded
         self.stored_version = self.version
         self.track_files: dict[int, str] = {}  # of the points whose tracks are stored
         self.doubts: dict[int, tuple] = {}  # by the latest revision in which they were counted
@@ -94,6 +115,25 @@ class Session:
     @property
     def points(self) -> dict[int, Point]:
         return self.work.points
+
+    @property
+    def link(self) -> SetupLink:
+        """Its link to a setup, which is known without loading it."""
+        with self.lock:
+            return (self._work or self.stored or Work(points={}, num_frames=0)).link
+
+    @property
+    def setup(self) -> Setup:
+        """Its setup as it is stored, in the pixels of the video in which it was drawn."""
+        return self.setups.get(self.link.key, NO_SETUP)
+
+    @property
+    def placed_setup(self) -> Setup:
+        """Its setup in its own pixels."""
+        clip, work = self.load()
+        return work.link.in_video(
+            work.measuring.applied_to(self.setup), clip.size[0], float(clip.pixel_aspect)
+        )
 
     @property
     def version(self) -> object:
@@ -117,7 +157,7 @@ class Session:
     def edited(self) -> bool:
         """Whether closing it would lose work."""
         work = self._work  # it is empty for a moment while the video is loaded
-        has_points = (work and work.points) or (self.stored and self.stored["points"])
+        has_points = (work and work.points) or (self.stored and self.stored.points)
         return self.was_tracked or (self.is_used and bool(has_points)) or any(self.history.values())
 
     def load(self) -> tuple[SessionClip, Work]:
@@ -127,7 +167,7 @@ class Session:
                 try:
                     self.fault = ""
                     self._clip = self._clip or open_clip(self.video.path, self.video.name)
-                    self._work = Work(points={}, span=range(self._clip.num_frames))
+                    self._work = Work(points={}, num_frames=self._clip.num_frames)
                     self.on_load(self)
                 except UserError as error:
                     self._clip = self._work = None
@@ -185,8 +225,7 @@ class Session:
         """Load a project's state."""
         with self.lock:
             self.settings = settings
-            if work.points:  # tracking may have found the video shorter than it declares
-                self._clip = replace(self.clip, num_frames=len(next(iter(work.points.values())).track))
+            self._clip = replace(self.clip, num_frames=work.num_frames)  # it may be shorter than it declares
             self._change_to(work)
             self._next_key = max(work.points, default=0) + 1
 
@@ -283,11 +322,11 @@ class Session:
 
     def fix(self, t: int, xy: Sequence[float], key: int | None) -> None:
         """Hold a point still at a position, or add a fixed one."""
-        anchor, new_key = self.clip.anchor(t, *xy), self._next_key
+        anchor, next_key = self.clip.anchor(t, *xy), self._next_key
         self.check_room([""] if key is None else [])
         num_frames = self.clip.num_frames
         point = (
-            Point.create(new_key, _hue_of(new_key), anchor, num_frames) if key is None else self.point(key)
+            Point.create(next_key, _hue_of(next_key), anchor, num_frames) if key is None else self.point(key)
         )
         self.edit(points=self.points | {point.key: point.restarted(Kind.FIXED, [anchor])})
         self._next_key += key is None
@@ -314,28 +353,55 @@ class Session:
         removed = self.point(key)
         self.edit(points={point.key: point for point in self.points.values() if point is not removed})
 
-    def set_span(self, first: int, last: int) -> None:
+    def choose_frames(self, chosen: Chosen) -> None:
         """Choose the frames to track and to save; tracks in other frames are kept."""
-        end = self.clip.num_frames - 1
-        if not 0 <= first <= last <= end:
-            raise UserError(f"expected a first and a last frame of 0 to {end}, got {first} to {last}")
-        self.edit(span=range(first, last + 1))
+        end, span = self.clip.num_frames - 1, chosen.among(self.clip.num_frames)
+        if not 0 <= span.start < span.stop <= end + 1:
+            got = f"{span.start} to {span.stop - 1}"
+            raise UserError(f"expected a first and a last frame of 0 to {end}, got {got}")
+        self.edit(chosen=chosen)
 
-    def edit(self, **changes: Any) -> None:
-        """Change fields of the work, as one step that can be undone."""
+    def edit(self, setup: Setup | None = None, **changes: Any) -> None:
+        """Change fields of the work, and the setup that it is then linked to. That can be undone."""
         self.check_idle()
-        self.history = {"undo": [*self.history["undo"], self.work][-MAX_UNDO:], "redo": []}
-        self._change_to(self.work.changed(**changes))
+        work = self.work.changed(**changes)
+        if setup is not None and not work.link.key:
+            link = SetupLink(new_setup_key())
+            self.rewrite(lambda earlier: earlier if earlier.link.key else replace(earlier, link=link))
+            work = replace(work, link=link)
+        key = work.link.key
+        replaced = {key: self.setups.get(key, NO_SETUP)} if setup is not None and key == self.link.key else {}
+        self.history = {"undo": [*self.history["undo"], Step(self.work, replaced)][-MAX_UNDO:], "redo": []}
+        self.setups.update({} if setup is None else {key: setup})
+        self._change_to(work)
+
+    def own_setup(self) -> tuple[Setup, SetupLink]:
+        """Copy its setup as it lies in this video, for an edit after which no other video shares it."""
+        clip = self.clip
+        placement = self.link.placement(self.work.measuring.applied_to(self.setup), clip.size[0])
+        placed = placed_setup(self.setup, placement, float(clip.pixel_aspect))
+        return without(placed, OF_ITS_VIDEO), SetupLink(new_setup_key())
 
     def revert(self, direction: str) -> None:
         """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
         self.check_idle()
         if not self.history[direction]:
             raise Conflict(f"there is nothing to {direction}")
-        work = self.history[direction].pop()
-        self.history["redo" if direction == "undo" else "undo"].append(self.work)
+        work, setups = self.history[direction].pop()
+        present = {key: self.setups[key] for key in setups}
+        self.history["redo" if direction == "undo" else "undo"].append(Step(self.work, present))
+        self.setups.update({key: taking(setups[key], OF_ITS_VIDEO, present[key]) for key in setups})
         points = {key: point.with_track_of(self.points.get(key)) for key, point in work.points.items()}
         self._change_to(replace(work, points=points))
+
+    def forget_setup(self, key: str) -> None:
+        """Let no undo take back what another video has made of a setup, nor be left without effect."""
+        for direction, steps in self.history.items():
+            steps = [Step(step.work, {}) if key in step.setups else step for step in steps]
+            pairs = pairwise([*steps, Step(self.work, {})])
+            self.history[direction] = [
+                one for one, later in pairs if one.setups or not one.work.is_as(later.work)
+            ]
 
     def open_segments(self, *, backward: bool) -> list[Segment]:
         """All that is left to be tracked; with ``backward``, also before each point's first anchor."""
@@ -363,8 +429,8 @@ class Session:
                 if (anchors := tuple(anchor for anchor in point.anchors if anchor.t < num_frames))
                 or point.kind is Kind.DETECTED
             }
-            span = range(work.span.start, min(work.span.stop, num_frames))
-            return work.changed(points=points, span=span or range(num_frames))
+            chosen = Chosen(*(t if t is not None and t < num_frames else None for t in work.chosen))
+            return work.changed(points=points, num_frames=num_frames, chosen=chosen)
 
         with self.lock:
             self._clip = replace(self.clip, num_frames=num_frames)
@@ -374,14 +440,9 @@ class Session:
     def rewrite(self, change: Callable[[Work], Work]) -> None:
         """Change the work and all its history."""
         with self.lock:
-            self.history = {direction: list(map(change, steps)) for direction, steps in self.history.items()}
+            for direction, steps in self.history.items():
+                self.history[direction] = [step._replace(work=change(step.work)) for step in steps]
             self._change_to(change(self.work))
-
-    def drop_idle_steps(self) -> None:
-        """Forget the steps of the history that a rewrite has left without effect."""
-        for direction, steps in self.history.items():
-            pairs = pairwise([*steps, self.work])
-            self.history[direction] = [one for one, following in pairs if not one.is_as(following)]
 
     def decode(self, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
         """Yield the numbered frames of a span, and record their times. Shortens a clip that ends before."""
@@ -408,6 +469,11 @@ class Session:
     def check_idle(self) -> None:
         if self.job.active:
             raise Conflict("points cannot be changed while tracking: cancel first")
+
+
+def new_setup_key() -> str:
+    """Name a setup."""
+    return token_hex(6)
 
 
 def _hue_of(key: int) -> float:

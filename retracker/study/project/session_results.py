@@ -33,7 +33,7 @@ def result_of(
     last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
     known = tracks["known"][span]
-    fps = session.work.measuring.fps or clip.fps * clip.slowdown
+    fps = session.setup.fps or clip.fps * clip.slowdown
     keyframes = [(n, *anchor) for n, point in enumerate(points) for anchor in point.anchors]
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
@@ -84,7 +84,7 @@ def _hide(track: np.ndarray, frames: list[int]) -> None:
 
 def _capture_times(session: Session, span: range) -> Float[Tensor, " T"] | None:
     """When some frames were taken: at the rate that the user stated, or else by their timestamps."""
-    clip, stated_fps = session.clip, session.work.measuring.fps
+    clip, stated_fps = session.clip, session.setup.fps
     if stated_fps is not None:
         return torch.tensor(span, dtype=torch.float64) / stated_fps
     times = dict(enumerate(clip.times or ())) | session.times

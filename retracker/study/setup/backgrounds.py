@@ -1,6 +1,6 @@
 """What a fixed camera shows when nothing is in the way: the median of a few frames."""
 
-from dataclasses import dataclass
+from collections.abc import Sequence
 from math import remainder
 from pathlib import Path
 
@@ -17,23 +17,13 @@ MIN_KEY_FRAMES = 5  # a median of fewer keeps too much of what moves
 MOMENTS = (np.arange(NUM_FRAMES) + 0.5) / NUM_FRAMES  # shares of the duration; hands come at its very ends
 SIDE = 640  # every background has about the area of this square, so that one tolerance suits all videos
 NUM_HEIGHTS = 16  # that are tried; one of them suits the usual shapes, such as 16:9, exactly
+JPEG_QUALITY = 85  # its artefacts are finer than the blur through which edges are seen
+
+Image = UInt8[np.ndarray, "H W 3"]  # RGB, with square pixels
 
 
-@dataclass(frozen=True, kw_only=True)
-class Background:
-    """The still part of a video."""
-
-    image: UInt8[np.ndarray, "H W 3"]  # RGB, with square pixels
-    scale: float  # the side of its pixels, in square pixels of the video
-
-    @property
-    def extent(self) -> complex:
-        """The image's width + i height."""
-        return complex(self.image.shape[1], self.image.shape[0])
-
-
-def background_of(video: Path) -> Background:
-    """Raises ValueError or OSError if the video cannot be read."""
+def sampled_frames(video: Path) -> list[Image]:
+    """Read frames from all over a video, in a background's size. Raises ValueError or OSError."""
     info = probe(video)
     shape = float(info.width * info.pixel_aspect / info.height)
 
@@ -46,10 +36,24 @@ def background_of(video: Path) -> Background:
     if len(frames) < MIN_KEY_FRAMES:  # the video is short, or its format cannot seek
         numbers = (MOMENTS * count_frames(video)).astype(int).tolist()
         frames = [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
-    return Background(image=np.median(frames, axis=0).astype(np.uint8), scale=info.height / size[0])
+    return frames
 
 
-def _resized(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[np.ndarray, "h w 3"]:
+def background_of(frames: Sequence[Image]) -> bytes:
+    """Take the median, as a JPEG. It is only ever used in that form, so a stored one places alike."""
+    median = np.median(frames, axis=0).astype(np.uint8)
+    return cv2.imencode(".jpg", median[..., ::-1], [cv2.IMWRITE_JPEG_QUALITY, JPEG_QUALITY])[1].tobytes()
+
+
+def decoded(background: bytes) -> Image:
+    """Raises ValueError unless it is a background."""
+    image = cv2.imdecode(np.frombuffer(background, np.uint8), cv2.IMREAD_COLOR_RGB) if background else None
+    if image is None or not SIDE**2 / 2 < image.shape[0] * image.shape[1] < 2 * SIDE**2:
+        raise ValueError("background: is damaged")
+    return image.astype(np.uint8, copy=False)
+
+
+def _resized(frame: UInt8[Tensor, "3 H W"], size: Size) -> Image:
     height, width = size
     interpolation = cv2.INTER_AREA if height < frame.shape[1] else cv2.INTER_CUBIC
     return cv2.resize(frame.permute(1, 2, 0).numpy(), (width, height), interpolation=interpolation)

@@ -1,177 +1,230 @@
-"""Finding where a camera's setup lies in a video, by matching its background with that of the setup."""
+"""Finding where a setup lies in a video, and keeping what that has cost."""
 
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property, lru_cache
+from hashlib import sha256
+from itertools import pairwise
 from pathlib import Path
-from threading import Lock
+from threading import RLock
+from typing import Any, NamedTuple
 
-import cv2
 import numpy as np
-from jaxtyping import Complex, Float, UInt8
 from torch import nn
 
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
-from retracker.matching.matcher import match
-from retracker.media.files import existing_file, open_npz, sample_of, write_npz
+from retracker.media.files import existing_file, sample_of, write_text
 from retracker.media.video import probe
-from retracker.study.setup.backgrounds import Background, background_of
-from retracker.study.setup.edge_fit import Edges, as_xy, consensus, is_inside, trusted_placement
-from retracker.study.setup.placements import UNMOVED, Placement
+from retracker.study.setup.backgrounds import Image, background_of, decoded, sampled_frames
+from retracker.study.setup.comparison import NOTHING_DRAWN, Comparison, Layout
+from retracker.study.setup.edges import MIN_CORRELATION, Scene
+from retracker.study.setup.motions import MIN_MOVING, proposed_motions
+from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
+from retracker.study.setup.setups import Setup, holds, shapes_of
+from retracker.study.setup.zones import Circle
 
-CACHE_VERSION = 2  # raise it when backgrounds are made or matched in another way
-KEPT_BACKGROUNDS = 8  # in memory, so that those of a study's setups are read only once
-
-# Choosing points. Lengths are in pixels of a background.
-BLUR_PX = 1.5  # removes the grain of compression, and keeps thin lines
-MIN_GRADIENT = 1.0  # grey levels a pixel; rounding alone makes fainter edges
-CELL_PX = 20  # one point in each, so that a busy patch, such as a time stamp, has no more votes than its area
-
-# Matching them.
-MIN_CONFIDENCE = 0.5  # more likely right than wrong
-MAX_PASSES = 4  # one for the videos as they are, and the others for the camera, the arena and an overlay
-MIN_MOVING = 8.0  # clear edges that must agree on a further motion: twice as many as fit any similarity
+METHOD = 3  # raise it when backgrounds are made or compared in another way
+KEPT_BACKGROUNDS = 16  # in memory
+MAX_COMPARED = 9  # videos of a study, among which the most usual one is looked for
+BUMP_SHARE = 0.75  # of the edges that a video's frames usually have in common; fewer are looked into
+MIN_BUMP_PX = 4.0  # of a background; less is a tremor
+DAMAGED = (OSError, ValueError, LookupError, TypeError)  # what reading a cached file may raise
 
 
-@dataclass(frozen=True)
-class BackgroundMatches:
-    """What two videos have in common, whatever the setup."""
+class View(NamedTuple):
+    """What a video shows at its beginning."""
 
-    edges: Edges  # in pixels of the backgrounds
-    extents: Complex[np.ndarray, " 2"]  # width + i height of both backgrounds
-    scales: Float[np.ndarray, " 2"]  # a background's pixel, in square pixels of its video
-
-    def placement(self, near: Complex[np.ndarray, " K"]) -> Placement | None:
-        """Fit the matches around these places; both they and the result are in pixels of the videos."""
-        to_picture, to_video = (Placement(scale) for scale in self.scales.tolist())
-        heights = (self.extents.imag * self.scales).round().tolist()
-        exact = {
-            to_video.inverse().after(placement).after(to_picture): placement
-            for placement in (Placement(heights[1] / heights[0]), UNMOVED)
-        }
-        fit = trusted_placement(self.edges, to_picture.inverse()(near), self.extents, list(exact))
-        if fit is None:
-            return None
-        return exact.get(fit, to_video.after(fit).after(to_picture.inverse()))
+    background: bytes
+    height: int  # of its frames
+    is_bumped: bool  # it shows something else later
 
 
 class Placer:
-    """Places setups in videos. Several threads may share one.
+    """Places setups in videos. Several threads may share one. Methods raise ValueError or OSError for a video
+    that cannot be read.
 
-    Matches are kept in memory and, if it can be written, in ``folder``. They do not depend on the setup, so
-    redrawing a zone costs only a new fit.
+    Backgrounds, the matcher's motions and the latest placements are kept in ``folder``, if it can be written.
+    Only the last depend on the setup, so redrawing a zone costs no matching.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path | None) -> None:
         self._folder = folder
-        self._known: dict[str, BackgroundMatches] = {}
-        self._matching = Lock()  # one pair at a time, so that none is matched twice
-        self._background = lru_cache(KEPT_BACKGROUNDS)(lambda video, _sample: background_of(video))
+        self._lock = RLock()  # one video at a time, so that none is matched twice
+        self._pairs: dict[str, dict[str, Any]] = {}
+        self._view = lru_cache(KEPT_BACKGROUNDS)(self._read_view)
 
-    def find(self, picture: Path, video: Path, near: Complex[np.ndarray, " K"]) -> Placement | None:
-        """Map places of ``picture``, the video in which a setup was drawn, to those of ``video``.
+    def drawn_on(self, setup: Setup, video: Path) -> Setup:
+        """Note that a setup is in the pixels of this video, after which it no longer needs the file."""
+        sample = sample_of(existing_file(video))
+        with self._lock:
+            view = self._view(video, sample)
+        return replace(setup, video_sample=sample, video_height=view.height, background=view.background)
 
-        ``near`` are places of the setup, around which matches are preferred. The result is None if the match
-        is doubtful, and exactly ``UNMOVED``, or the ratio of the heights, if nothing has moved measurably.
-        Raises ValueError or OSError if a video cannot be read.
-        """
-        picture_sample = sample_of(existing_file(picture))
-        video_sample = sample_of(existing_file(video))
-        if picture_sample == video_sample:
-            probe(video)  # raises if it is no video
-            return UNMOVED
+    def place(self, setup: Setup, video: Path, pixel_aspect: float) -> Placement:
+        """Place a setup that has a background. One without is of this video, which may have been bumped."""
+        sample, basis = sample_of(existing_file(video)), basis_of(setup)
+        name = f"{_hash(setup.background or b'')}-{sample[:24]}"
+        with self._lock:
+            pair = self._pairs.setdefault(name, self._pairs.get(name) or self._recall(name))
+            with suppress(*DAMAGED):
+                if (known := Placement.from_json(pair["placement"])).basis == basis:
+                    return known
+            view = self._view(video, sample)
+            placement = self._compare(setup, view, pixel_aspect, pair)
+            is_bumped = view.is_bumped and holds(setup, placement.finding)
+            placement = replace(
+                placement, basis=basis, finding=Finding.BUMPED if is_bumped else placement.finding
+            )
+            pair["placement"] = placement.to_json()
+            self._remember(name, pair)
+        return placement
 
-        name = f"{picture_sample[:24]}-{video_sample[:24]}-{CACHE_VERSION}.npz"
-        if not self._recall(name):
-            with self._matching:
-                if name not in self._known:
-                    first = self._background(picture, picture_sample)
-                    second = self._background(video, video_sample)
-                    self._remember(name, match_backgrounds(self._model, first, second))
-        return self._known[name].placement(near)
+    def most_usual(self, videos: Sequence[Path]) -> Path | None:
+        """Find the first video that looks like most of them. None if most are of other scenes."""
+        chosen = [videos[n] for n in np.unique(np.linspace(0, len(videos) - 1, MAX_COMPARED).astype(int))]
+        name = _hash(" ".join(map(sample_of, chosen)).encode())
+        with suppress(*DAMAGED):
+            return None if (number := self._recall(name)["usual"]) is None else chosen[number]
+        setups = {}
+        for video in chosen:
+            with suppress(ValueError, OSError):  # the table names it
+                setups[video] = self.drawn_on(Setup(), video)
+        usual = self._first_of_largest_group(setups)
+        self._remember(name, {"usual": usual and chosen.index(usual)})
+        return usual
+
+    def _first_of_largest_group(self, setups: dict[Path, Setup]) -> Path | None:
+        groups: list[tuple[Scene, list[Path]]] = []
+        for video, setup in setups.items():
+            scene = Scene(decoded(setup.background or b""))
+            alike = (
+                own
+                for first, own in groups
+                if setups[own[0]].video_height == setup.video_height and Comparison(first, scene).unmoved()
+            )
+            if (group := next(alike, None)) is None:
+                groups.append((scene, group := []))
+            group.append(video)
+        largest = max((group for _, group in groups), key=len, default=[])
+        others = (video for video in setups if video not in largest and 2 * len(largest) <= len(setups))
+        findings = [self.place(setups[largest[0]], video, 1.0).finding for video in others]
+        num_alike = len(largest) + sum(finding is not Finding.LOST for finding in findings)
+        return largest[0] if 2 * num_alike > len(setups) else None
+
+    def _compare(self, setup: Setup, view: View, pixel_aspect: float, pair: dict[str, Any]) -> Placement:
+        """Compare two backgrounds, but take and give the pixels of their videos."""
+        height = setup.video_height or view.height
+        still = [Similarity(view.height / height), IDENTITY]  # a smaller copy, or one that is cropped
+        if setup.background in (None, view.background):
+            return Placement.of(still[0])
+        first, second = Scene(decoded(setup.background or b"")), Scene(decoded(view.background))
+        to_first = Similarity(first.extent.imag / height)
+        to_second = Similarity(second.extent.imag / view.height)
+        exact = {to_second.after(one).after(to_first.inverse()): one for one in still}
+
+        def propose(first: Scene, other: Scene) -> list[Similarity]:
+            key = "motions" if other is second else "mirrored_motions"
+            with suppress(*DAMAGED):
+                return list(map(Similarity.from_json, pair[key]))
+            motions = self._propose(first, other)
+            pair[key] = [motion.to_json() for motion in motions]
+            return motions
+
+        def in_videos(motion: Similarity) -> Similarity:
+            return exact.get(motion, to_second.inverse().after(motion).after(to_first))
+
+        found = Comparison(first, second, _layout(setup, pixel_aspect, to_first), list(exact)).placement(
+            propose
+        )
+        return replace(found, camera=in_videos(found.camera), box=in_videos(found.box))
+
+    def _read_view(self, video: Path, sample: str) -> View:
+        with suppress(*DAMAGED):
+            known = self._recall(sample[:24])
+            decoded(background := b64decode(known["background"]))
+            return View(background, int(known["height"]), known["is_bumped"] is True)
+        frames = sampled_frames(video)
+        steady = frames[: self._num_before_bump(frames)]
+        view = View(background_of(steady), probe(video).height, is_bumped=len(steady) < len(frames))
+        self._remember(sample[:24], view._asdict() | {"background": b64encode(view.background).decode()})
+        return view
+
+    def _num_before_bump(self, frames: Sequence[Image]) -> int:
+        """A hand or a lamp also changes a frame, so a bump counts only if the scene is found elsewhere."""
+        pairs = list(pairwise(map(Scene, frames)))
+        if not pairs:
+            return len(frames)
+        shares = np.array([_shares_in_common(*pair) for pair in pairs])
+        kept = (shares / np.median(shares, axis=0)).min(1)
+        if kept.min() > BUMP_SHARE:
+            return len(frames)
+        if 2 * sum(Comparison(*pair).unmoved() is not None for pair in pairs) <= len(pairs):
+            return len(frames)  # the camera is carried, which is no bump
+        first, second = pairs[kept.argmin()]
+        found = Comparison(first, second).placement(self._propose)
+        starts = first.edges.start
+        has_moved = found.finding in (Finding.MOVED, Finding.BOX_MOVED)
+        is_bump = has_moved and np.median(abs(found.box(starts) - starts)) > MIN_BUMP_PX
+        return int(kept.argmin()) + 1 if is_bump else len(frames)
+
+    def _propose(self, first: Scene, second: Scene) -> list[Similarity]:
+        return proposed_motions(self._model, first, second)
 
     @cached_property
     @usual_defaults()
     def _model(self) -> nn.Module:
         return load("tiny")
 
-    def _recall(self, name: str) -> bool:
-        """Whether these matches are known, after looking for them in the folder."""
-        if name in self._known:
-            return True
-        with suppress(ValueError, OSError), open_npz(self._folder / name, "matches") as arrays:
-            # NumPy believes an array's header before it has come to the checksum.
-            if arrays.zip is not None and arrays.zip.testzip() is None:
-                edges = Edges(start=arrays["start"], gradient=arrays["gradient"], end=arrays["end"])
-                self._known[name] = BackgroundMatches(edges, arrays["extents"], arrays["scales"])
-        return name in self._known
-
-    def _remember(self, name: str, matches: BackgroundMatches) -> None:
-        self._known[name] = matches
-        with suppress(OSError):
-            write_npz(
-                self._folder / name, **vars(matches.edges), extents=matches.extents, scales=matches.scales
+    def _recall(self, name: str) -> dict[str, Any]:
+        with suppress(*DAMAGED):
+            return (
+                dict(json.loads((self._folder / f"{name}-{METHOD}.json").read_bytes()))
+                if self._folder
+                else {}
             )
+        return {}
+
+    def _remember(self, name: str, entries: dict[str, Any]) -> None:
+        with suppress(OSError):
+            if self._folder is not None:
+                write_text(self._folder / f"{name}-{METHOD}.json", json.dumps(entries))
 
 
-def match_backgrounds(model: nn.Module, first: Background, second: Background) -> BackgroundMatches:
-    """Find points on the edges of the first background in the second.
-
-    The matcher is surest of what has not moved. So each motion that its matches suggest is undone for a
-    further pass, and a point keeps its most confident match. An unmoved video usually needs only one pass.
-    """
-    edges = _edges_of(first.image)
-    best = np.full(len(edges.start), MIN_CONFIDENCE)
-    is_explained = np.zeros(len(edges.start), bool)
-    motion = UNMOVED
-    for _ in range(MAX_PASSES):
-        end, confidence = _match(model, first, second, edges.start, motion)
-        edges = replace(edges, end=np.where(confidence > best, end, edges.end))
-        best = np.maximum(best, confidence)
-        is_explained |= edges.agree_with(motion)
-        moving = edges[edges.is_found & ~is_explained]
-        further = consensus(moving)
-        if further is None or moving.votes_for(further) < MIN_MOVING:
-            break
-        motion = further
-    extents = np.array([first.extent, second.extent])
-    return BackgroundMatches(edges, extents, np.array([first.scale, second.scale]))
+def basis_of(setup: Setup) -> str:
+    """Hash all of a setup that its placement depends on."""
+    if setup.background is None:
+        return str(METHOD)
+    outlines = [shape.outline for shape in shapes_of(setup)]
+    drawn = METHOD, setup.video_height, setup.arena is None, outlines
+    return _hash(repr(drawn).encode() + setup.background)
 
 
-def _edges_of(image: UInt8[np.ndarray, "H W 3"]) -> Edges:
-    """The point of the steepest edge in each cell of a grid, as yet without a match."""
-    grey = cv2.GaussianBlur(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY).astype(float), (0, 0), BLUR_PX)
-    down, right = np.gradient(grey)
-    gradients = right + 1j * down
-    y, x = np.nonzero(abs(gradients) > MIN_GRADIENT)
-    order = np.argsort(-abs(gradients[y, x]), kind="stable")
-    cells = y // CELL_PX * image.shape[1] + x // CELL_PX
-    steepest = order[np.unique(cells[order], return_index=True)[1]]
-    y, x = y[steepest], x[steepest]
-    start = x + 0.5 + 1j * (y + 0.5)
-    return Edges(start=start, gradient=gradients[y, x], end=np.full_like(start, np.nan))
+def _layout(setup: Setup, pixel_aspect: float, to_background: Similarity) -> Layout:
+    def places(positions: list[Sequence[float]]) -> np.ndarray:
+        return to_background(np.array([complex(x * pixel_aspect, y) for x, y in positions], complex))
+
+    if not (shapes := shapes_of(setup)):
+        return NOTHING_DRAWN
+    outline = [xy for shape in ([setup.arena] if setup.arena else shapes) for xy in shape.outline]
+    anchors = [
+        xy for shape in shapes for xy in ([shape.centre] if isinstance(shape, Circle) else shape.outline)
+    ]
+    return Layout(places(outline), setup.arena is not None, places(anchors))
 
 
-def _match(
-    model: nn.Module,
-    first: Background,
-    second: Background,
-    start: Complex[np.ndarray, " N"],
-    motion: Placement,
-) -> tuple[Complex[np.ndarray, " N"], Float[np.ndarray, " N"]]:
-    """Where places lie in the second background, and how confidently, if this motion is undone first."""
-    image = second.image
-    if motion != UNMOVED:
-        factor = motion.factor
-        shift = motion(0.5 + 0.5j) - (0.5 + 0.5j)  # OpenCV's origin is the centre of the first pixel
-        matrix = np.array([[factor.real, -factor.imag, shift.real], [factor.imag, factor.real, shift.imag]])
-        flags = cv2.INTER_CUBIC | cv2.WARP_INVERSE_MAP
-        image = cv2.warpAffine(image, matrix, first.image.shape[1::-1], None, flags, cv2.BORDER_REPLICATE)
-    matches = match(model, first.image, image, as_xy(start), match_threshold=0, rectify=motion == UNMOVED)
+def _shares_in_common(first: Scene, second: Scene) -> list[float]:
+    """Find the share of all edges that have stayed, and that of the lines, among which are a box's walls."""
+    edges = first.edges
+    has_stayed = first.correlation(second, IDENTITY) > MIN_CORRELATION
+    kinds = np.ones_like(has_stayed), edges.is_line
+    return [
+        (MIN_MOVING + edges[has_stayed & kind].votes) / (MIN_MOVING + edges[kind].votes) for kind in kinds
+    ]
 
-    end = np.zeros_like(start)
-    end[matches.index.numpy()] = motion(matches.points_b.numpy() @ np.array([1, 1j]))
-    confidence = np.zeros(len(start))
-    confidence[matches.index.numpy()] = matches.confidence.numpy()
-    return end, confidence * is_inside(end, second.extent)
+
+def _hash(content: bytes) -> str:
+    return sha256(content).hexdigest()[:24]

@@ -1,17 +1,21 @@
 """Zones: named polygons and circles in the image."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
-from math import inf, isfinite
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from math import cos, inf, isfinite, sin
+from statistics import fmean
 from typing import Any
 from unicodedata import normalize
 
 import numpy as np
 from jaxtyping import Complex, Float
 
-from retracker.study.setup.placements import Placement
+from retracker.study.setup.placements import Similarity
 
 SLACK = 0.03  # of a polygon's radius, by which its sides may overlap
+CIRCLE_CORNERS = 24  # of its outline
+NUM_SAMPLES = 32  # along each side of a zone, by which its area is measured
 
 
 @dataclass(frozen=True)
@@ -46,8 +50,8 @@ class Polygon:
     def outline(self) -> Sequence[Sequence[float | int]]:
         return self.corners
 
-    def placed(self, placement: Placement, pixel_aspect: float) -> Polygon:
-        return replace(self, corners=[placement.of_position(xy, pixel_aspect) for xy in self.corners])
+    def placed(self, motion: Similarity, pixel_aspect: float) -> Polygon:
+        return replace(self, corners=[motion.of_position(xy, pixel_aspect) for xy in self.corners])
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
@@ -87,12 +91,11 @@ class Circle:
     @property
     def outline(self) -> Sequence[Sequence[float | int]]:
         x, y = self.centre
-        return [(x - self.radius, y), (x, y - self.radius), (x + self.radius, y), (x, y + self.radius)]
+        turns = np.linspace(0, 2 * np.pi, CIRCLE_CORNERS, endpoint=False).tolist()
+        return [(x + self.radius * cos(turn), y + self.radius * sin(turn)) for turn in turns]
 
-    def placed(self, placement: Placement, pixel_aspect: float) -> Circle:
-        return Circle(
-            self.name, placement.of_position(self.centre, pixel_aspect), self.radius * placement.zoom
-        )
+    def placed(self, motion: Similarity, pixel_aspect: float) -> Circle:
+        return Circle(self.name, motion.of_position(self.centre, pixel_aspect), self.radius * motion.zoom)
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
@@ -114,21 +117,23 @@ def zone_distances(
     return distances
 
 
-def zone_json(zone: Zone) -> dict[str, Any]:
-    return {key: value for key, value in asdict(zone).items() if key != "may_cross" or value}
+def shares_in_frame(
+    zones: Iterable[Zone], size: tuple[float, float], pixel_aspect: float
+) -> dict[str, float]:
+    """Find how much of each zone lies in a frame of this height and width, as the mean of its shapes."""
+    shares = defaultdict(list)
+    for zone in zones:
+        shares[zone.name].append(_share_in_frame(zone, size, pixel_aspect))
+    return {name: fmean(own) for name, own in shares.items()}
 
 
-def zones_from_json(entries: Iterable[Mapping[str, Any]]) -> tuple[Zone, ...]:
-    """Read zones as a project stores them. Raises ValueError for anything else."""
-    try:
-        return checked_zones(Polygon(**entry) if "corners" in entry else Circle(**entry) for entry in entries)
-    except (TypeError, OverflowError) as error:
-        raise ValueError("zones: expected a name with corners, or with a centre and a radius") from error
-
-
-def with_crossing_allowed(entry: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Let a stored zone be read, even if its sides cross, which release 0.7.0 has accepted."""
-    return {**entry, "may_cross": True} if "corners" in entry and _sides_cross(entry["corners"]) else entry
+def _share_in_frame(zone: Zone, size: tuple[float, float], pixel_aspect: float) -> float:
+    outline = np.array(zone.outline) * (pixel_aspect, 1)
+    x, y = np.linspace(outline.min(0), outline.max(0), NUM_SAMPLES).T
+    places = (x + 1j * y[:, None]).ravel()
+    places = np.append(places[zone.distance(places, pixel_aspect) == 0], complex(*outline.mean(0)))
+    x, y = places.real / pixel_aspect, places.imag
+    return float(np.mean((x >= 0) & (x <= size[1]) & (y >= 0) & (y <= size[0])))
 
 
 def checked_zones(zones: Iterable[Zone]) -> tuple[Zone, ...]:

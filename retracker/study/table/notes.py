@@ -7,22 +7,42 @@ from typing import NamedTuple
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
 from retracker.media.resizing import format_size
-from retracker.study.setup.placements import Placing
-from retracker.study.setup.setups import Setup, is_in_pixels
-from retracker.study.setup.zones import Polygon
+from retracker.study.setup.links import REPAIRED, RESIZED, WAITING
+from retracker.study.setup.placements import Finding
+from retracker.study.setup.setups import Setup, has_unit, is_in_pixels
+from retracker.study.setup.zones import Polygon, shares_in_frame
 from retracker.study.table.recordings import Recording
 from retracker.study.table.study_videos import StudyVideo
-from retracker.study.table.table_setups import PlacedSetup
+from retracker.study.table.table_setups import PlacedSetup, TableSetups
 
 MAX_CAUSES = 3
 SHORTER = 0.99  # of a trial; cameras that are set to its length stop a few frames early
 OUTDATED = "The tracks of {names} are outdated. Press Continue in the app, or run retracker track again."
 ON_PLACING = {
-    Placing.MOVED: "The picture has moved or has another size in {}. The setup has followed it.",
-    Placing.LOST: "The setup could not be placed in {}, whose picture does not match. Check its zones.",
-    Placing.WAITING: "The setup could not be placed in {}: that needs the video, and the one of the setup.",
+    Finding.MOVED: "The camera has moved in {}. The setup has followed it.",
+    Finding.BOX_MOVED: "The box has moved in {}. The zones have followed it, and the scale has stayed.",
+    Finding.BUMPED: "The camera or the box moves in the middle of {}.",
+    Finding.OTHER_BOX: "The setup could not be placed in {}, whose box has another size.",
+    Finding.MIRRORED: "The setup could not be placed in {}, which is mirrored or upside down.",
+    Finding.LOST: "The setup could not be placed in {}, whose background does not match.",
+    RESIZED: "The frames have another size in {}. The setup has been scaled to it.",
+    WAITING: "The setup could not be placed in {}: that needs the video, and the one of the setup.",
+    REPAIRED: "The setup was moved or confirmed by hand in {}.",
 }
-DRAGGED = "The setup was moved by hand in {}."
+WITHHELD = (
+    "The numbers that depend on the setup are left empty in {}. Look at the video, and confirm or move "
+    "the setup in the app, or give --confirm-setup if it is right as it stands."
+)
+ASSUMED = (
+    "The setup names no video, so it is taken to be of {}. If it was made in another one, name that as video "
+    "in a file for --setup."
+)
+SIZES = (
+    "The setup is in the pixels of one frame size, but these differ: {}. To place it in each video, keep the "
+    "videos, and name the one that it was made in as video in a file for --setup."
+)
+UNCOMPARED = "The videos show different scenes, so the setup is used as it stands in all of them."
+MIN_IN_VIEW = 0.9  # of what the setup's own video shows of a zone; people draw up to the border
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
 JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
@@ -38,10 +58,10 @@ class Oddities(NamedTuple):
 
 def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps: list[int]) -> Oddities:
     setup = placed.setup
-    sentences = [ON_PLACING[placed.placing]] if placed.placing and placed.placing in ON_PLACING else []
-    sentences += [DRAGGED] if placed.is_dragged else []
+    sentences = [ON_PLACING[state] for state in placed.states] + ([] if placed.holds else [WITHHELD])
+    sentences += _on_zones(placed, recording)
     if recording.still_parts:
-        parts = listed(recording.still_parts).replace("{", "{{").replace("}", "}}")
+        parts = _as_text(recording.still_parts)
         sentences.append(f"In {{}}, the parts that stay still are taken as landmarks: {parts}.")
     if isinstance(video, StudyVideo) and video.is_outdated:
         sentences.append(OUTDATED)
@@ -58,11 +78,33 @@ def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps:
     return Oddities(sentences, jumps, recording.tracks.size)
 
 
+def _on_zones(placed: PlacedSetup, recording: Recording) -> list[str]:
+    """Name the zones that lie outside the frame, or more so than where they were drawn."""
+    shares, size = recording.shares_in_frame(), recording.tracks.size
+    if not shares or size is None:
+        return []
+    zoom = (placed.drawn_height or size[0]) / size[0]
+    drawn = shares_in_frame(
+        placed.original.zones, (zoom * size[0], zoom * size[1]), recording.scale.pixel_aspect
+    )
+    outside = [name for name, share in shares.items() if share == 0]
+    cut = [name for name, share in shares.items() if 0 < share < MIN_IN_VIEW * drawn[name]]
+    sentences = {
+        "In {{}}, a zone lies outside the frame, and has no numbers: {}.": outside,
+        "In {{}}, a zone lies partly outside the frame, where the animal is not seen: {}.": cut,
+    }
+    return [sentence.format(_as_text(names)) for sentence, names in sentences.items() if names]
+
+
+def _as_text(names: Iterable[str]) -> str:
+    """List users' names for a sentence that is yet to be formatted."""
+    return listed(names).replace("{", "{{").replace("}", "}}")
+
+
 class Notes:
     """Collects the videos of each note."""
 
-    def __init__(self, stated: Setup) -> None:
-        self._is_for_one_size = is_in_pixels(stated) and stated.video is None
+    def __init__(self) -> None:
         self._by_failure: dict[str, list[str]] = defaultdict(list)
         self._by_sentence: dict[str, list[str]] = defaultdict(list)
         self._by_size: dict[tuple[int, int], list[str]] = defaultdict(list)
@@ -82,7 +124,7 @@ class Notes:
             self._by_sentence[sentence].append(name)
         if oddities.jumps:
             self._jumps[name] = oddities.jumps
-        if oddities.size and self._is_for_one_size:
+        if oddities.size:
             self._by_size[oddities.size].append(name)
         self._by_setup[placed.original].append(name)
         return self._setups.setdefault(placed.original, (len(self._setups) + 1, placed.setup))[0]
@@ -91,7 +133,7 @@ class Notes:
         causes = "; ".join(self._failures()[:MAX_CAUSES])
         return f"cannot measure {causes}" if causes else "there are no tracked videos"
 
-    def sentences(self) -> list[str]:
+    def sentences(self, setups: TableSetups) -> list[str]:
         notes = [f"Left out {failure}." for failure in self._failures()]
         notes += [
             sentence.format(_counted(names), names=listed(names))
@@ -102,21 +144,28 @@ class Notes:
         if len(self._by_parts) > 1:
             parts = listed(f"{part} in {_counted(names)}" for part, names in self._by_parts.items())
             notes.append(f"The rows differ in what is measured: {parts}. Choose a part to compare them.")
-        if len(self._by_size) > 1:
-            sizes = "; ".join(
-                f"{format_size(size)} in {_counted(names)}" for size, names in self._by_size.items()
-            )
-            advice = (
-                "To place it in each video, name the one that it was made in, as video in a file for --setup."
-            )
-            notes.append(f"The setup is in the pixels of one frame size, but these differ: {sizes}. {advice}")
+        notes += self._on_stated(setups)
         if len(self._setups) > 1:
-            setups = listed(
+            each = listed(
                 f"setup {n}{self._lacks(setup)} for {_counted(self._by_setup[original])}"
                 for original, (n, setup) in self._setups.items()
             )
-            notes.append(f"The videos differ in their setup: {setups}.")
+            notes.append(f"The videos differ in their setup: {each}.")
         return notes
+
+    def _on_stated(self, setups: TableSetups) -> list[str]:
+        """Say how a setup that names no video was used, if the videos differ."""
+        if setups.assumed_video:
+            differ = any(
+                ON_PLACING[state] in self._by_sentence
+                for state in ON_PLACING
+                if state not in (WAITING, Finding.BUMPED)
+            )
+            return [ASSUMED.format(setups.assumed_video)] if differ else []
+        if len(self._by_size) > 1 and is_in_pixels(setups.stated) and setups.stated.video_height is None:
+            sizes = (f"{format_size(size)} in {_counted(names)}" for size, names in self._by_size.items())
+            return [SIZES.format("; ".join(sizes))]
+        return [UNCOMPARED] if setups.are_unrelated else []
 
     def _failures(self) -> list[str]:
         return [f"{_counted(names)}: {cause}" for cause, names in self._by_failure.items()]
@@ -128,7 +177,7 @@ class Notes:
 
 
 def _parts_of(setup: Setup) -> set[str]:
-    has = {"scale": setup.scale is not None and setup.scale.unit != "px", "zones": bool(setup.zones)}
+    has = {"scale": has_unit(setup), "zones": bool(setup.zones)}
     return {what for what in has if has[what]}
 
 

@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 from unicodedata import normalize
 
 import numpy as np
@@ -13,20 +12,15 @@ from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
 from retracker.media.units import Scale, point_index, with_times
 from retracker.results.tracked_frames import are_stills
+from retracker.study.project.records import Chosen
 from retracker.study.setup.rules import Trial
-from retracker.study.setup.setups import Setup
+from retracker.study.setup.setups import Setup, in_pixels
+from retracker.study.setup.zones import shares_in_frame
 from retracker.study.table.paths import ROUNDING_S, lasting
 from retracker.types import VideoTracks
 
 PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun
 ROAMING, STILL = 0.1, 0.05  # ranges: of the widest part by the frame, and of a landmark by that part
-
-
-class Chosen(NamedTuple):
-    """The first and the last frame that the user has chosen in one video, which overrule the trial's rule."""
-
-    first: int | None = None
-    last: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,14 +35,21 @@ class Recording:
     animals: dict[str, dict[str, int]]  # the column of each of their parts
     origin: int | None  # the column of the point that the origin follows
     still_parts: tuple[str, ...] = ()  # that were taken for landmarks
+    is_placed: bool = True  # else the setup's scale, axes and shapes may be wrong in this video
 
     @property
     def scale(self) -> Scale:
-        return self.setup.scale or Scale(unit_per_px=1.0, unit="px")
+        return self.setup.scale or in_pixels(1.0)
 
     @property
     def frames(self) -> list[int]:
         return list(frame_numbers(self.tracks)[self.rows])
+
+    def shares_in_frame(self) -> dict[str, float]:
+        """Tell how much of each zone the video shows, if that is known."""
+        if self.tracks.size is None or self.origin is not None or not self.is_placed:
+            return {}
+        return shares_in_frame(self.setup.zones, self.tracks.size, self.scale.pixel_aspect)
 
     def visible_places(self) -> Complex[np.ndarray, "T N"]:
         """Find the places within the arena, in square pixels.
@@ -61,14 +62,20 @@ class Recording:
         if self.origin is not None:
             origin = places[:, self.origin]
             places = places - (origin - origin[np.isfinite(origin).argmax()])[:, None]
-        if self.setup.arena is not None:
+        if self.setup.arena is not None and self.is_placed:
             outside = self.setup.arena.distance(places.ravel(), self.scale.pixel_aspect)
             places[outside.reshape(places.shape) > 0] = np.nan
         return places
 
 
 def recording_of(
-    name: str, tracks: VideoTracks, setup: Setup, chosen: Chosen, landmarks: Collection[int] = ()
+    name: str,
+    tracks: VideoTracks,
+    setup: Setup,
+    chosen: Chosen,
+    landmarks: Collection[int] = (),
+    *,
+    is_placed: bool = True,
 ) -> Recording:
     """Prepare the frames of the trial; the columns ``landmarks`` belong to no animal. Raises ValueError."""
     if are_stills(tracks):
@@ -88,6 +95,7 @@ def recording_of(
         times=_with_end(times),
         animals=_animals(tracks, {*landmarks, origin}),
         origin=origin,
+        is_placed=is_placed,
     )
     rows = _rows_of_trial(whole, chosen)
     return replace(whole, rows=rows, times=_with_end(times[rows]))

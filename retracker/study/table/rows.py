@@ -13,6 +13,7 @@ from retracker.media.text_tables import escape_formula
 from retracker.media.track_files import frame_numbers, point_parts
 from retracker.media.units import Axes, in_axes
 from retracker.results.review import doubtful_mask
+from retracker.study.setup.setups import has_unit
 from retracker.study.setup.zones import zone_distances
 from retracker.study.table import paths
 from retracker.study.table.animal_paths import AnimalPath
@@ -22,6 +23,7 @@ POSITION_COLUMNS = "video folder frame time_s animal part x y unit confidence do
 VISIT_COLUMNS = (
     "video folder animal part zone visit first_frame last_frame start_s duration_s distance unit".split()
 )
+ZONE_COLUMNS = "time_in_{zone}_s", "entries_into_{zone}", "latency_to_{zone}_s", "distance_in_{zone}_{unit}"
 
 Cell = str | int | float
 Row = dict[str, Cell]
@@ -45,10 +47,27 @@ def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: f
         of_times = _rest_columns(recording, path, starts) | _zone_columns(recording, path, starts)
         for heading, values in of_times.items():
             columns[heading] = np.where(is_measured, values, np.nan)
+        columns |= {heading: np.full(len(starts), np.nan) for heading in _unknown(recording, columns)}
         names: Row = {"video": recording.name, "folder": dirname(recording.name)}
         names |= {"animal": animal, "part": path.part}
         for cells in zip(*(values.tolist() for values in columns.values()), strict=True):
             yield names | dict(zip(columns, cells, strict=True))
+
+
+def _unknown(recording: Recording, headings: Iterable[str]) -> list[str]:
+    """Select the columns that depend on a setup that is not placed, or on a zone that is not in view."""
+    setup, unit = recording.setup, recording.scale.unit
+    shares = recording.shares_in_frame()
+    zones = [zone.name for zone in setup.zones if not recording.is_placed or shares.get(zone.name) == 0]
+    of_zones = [heading.format(zone=zone, unit=unit) for zone in zones for heading in ZONE_COLUMNS]
+    if recording.is_placed or not (setup.arena or has_unit(setup)):
+        return of_zones
+    known = {"bin_start_s"}
+    if not (setup.arena and setup.trial and setup.trial.start_s is None):
+        known |= {"trial_start_s", "duration_s", "doubtful_percent"}
+    if setup.arena is None:
+        known |= {"measured_s", "missing_percent", "leaps"}
+    return [heading for heading in headings if heading not in known]
 
 
 def _motion_columns(
@@ -107,17 +126,22 @@ def _zone_columns(
         is_entry = paths.entries(from_zone, path.min_distance)
         first_entry = np.fmin.reduceat(np.where(is_entry, times[:-1], np.nan), starts)
         distance = np.add.reduceat(path.moves * is_inside, starts) * scale.unit_per_px
-        columns[f"time_in_{zone}_s"] = np.add.reduceat(np.diff(times) * is_inside, starts)
-        columns[f"entries_into_{zone}"] = np.add.reduceat(is_entry, starts, dtype=float)
-        columns[f"latency_to_{zone}_s"] = first_entry - times[starts]
-        columns[f"distance_in_{zone}_{scale.unit}"] = distance
+        seconds = np.add.reduceat(np.diff(times) * is_inside, starts)
+        values = (
+            seconds,
+            np.add.reduceat(is_entry, starts, dtype=float),
+            first_entry - times[starts],
+            distance,
+        )
+        for heading, own in zip(ZONE_COLUMNS, values, strict=True):
+            columns[heading.format(zone=zone, unit=scale.unit)] = own
     return columns
 
 
 def visit_lines(recording: Recording, followed: dict[str, AnimalPath]) -> Iterator[str]:
     """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it."""
     times, scale, frames = recording.times, recording.scale, recording.frames
-    for animal, path in followed.items():
+    for animal, path in followed.items() if recording.is_placed else ():
         for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
             is_inside = from_zone == 0
             firsts = np.flatnonzero(paths.entries(from_zone, path.min_distance))
@@ -137,6 +161,8 @@ def position_lines(recording: Recording) -> Iterator[str]:
     axes = recording.setup.axes or Axes(origin=(0.0, float(tracks.size[0]) if tracks.size else 0.0))
     xy = in_axes(tracks.tracks[rows].double(), recording.scale, axes).numpy()
     xy[~tracks.visible[rows].numpy()] = np.nan
+    if not recording.is_placed and (has_unit(recording.setup) or recording.setup.axes):
+        xy[:] = np.nan
     if recording.origin is not None:
         xy = xy - xy[:, recording.origin, None]
     is_doubtful = (doubtful_mask(tracks) & tracks.visible)[rows].int()

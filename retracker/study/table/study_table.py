@@ -1,6 +1,6 @@
 """The table of a study, which the browser app, ``retracker measure`` and Python all take from here."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from math import inf, nan
@@ -15,11 +15,12 @@ from retracker.media.files import replacing
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.progress import progress_bar, with_progress
 from retracker.study.project.points import Kind
+from retracker.study.project.records import Chosen
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setups import Setup
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.notes import Notes, Oddities, oddities_of
-from retracker.study.table.recordings import Chosen, Recording, recording_of, still_columns
+from retracker.study.table.recordings import Recording, recording_of, still_columns
 from retracker.study.table.rows import (
     POSITION_COLUMNS,
     VISIT_COLUMNS,
@@ -79,7 +80,7 @@ class Summary:
         """Yield the contents of that file in pieces."""
         yield BYTE_ORDER_MARK + csv_line(VISIT_COLUMNS) + "\r\n"
         for name, video in self._videos:
-            recording = _read(name, video, setup_of(video, self._setup).setup)
+            recording = _read(name, video, setup_of(video, self._setup))
             yield "".join(visit_lines(recording, animal_paths(recording, self._part)))
             after_video()
 
@@ -93,7 +94,7 @@ class Summary:
         """Yield the contents of that file in pieces."""
         yield BYTE_ORDER_MARK + csv_line(POSITION_COLUMNS) + "\r\n"
         for name, video in self._videos:
-            yield from position_lines(_read(name, video, setup_of(video, self._setup).setup))
+            yield from position_lines(_read(name, video, setup_of(video, self._setup)))
             after_video()
 
 
@@ -104,6 +105,7 @@ def summarise(
     *,
     part: str | None = None,
     bin_s: float | int | None = None,
+    confirmed: Collection[str] | bool = False,
 ) -> Summary:
     """Measure how far and how fast each animal of a study has moved, and how long it was in each zone.
 
@@ -114,18 +116,19 @@ def summarise(
         part: The body part that is measured. The default is the middle of the body, and ``"mean"`` is
             the mean of its parts.
         bin_s: If given, each animal gets a row for every so many seconds.
+        confirmed: The names of videos in which the setup could not be placed, but is right as it stands; True
+            for all. Otherwise, their numbers that depend on the setup are NaN.
 
     Raises:
         ValueError: If no video can be measured. Otherwise, ``notes`` names those that cannot.
     """
-    stated = setup or Setup()
-    table = StudyTable(stated, part, bin_s)
+    table = StudyTable(part, bin_s)
     videos: list[tuple[str, Video]] = (
         list(study.items()) if isinstance(study, Mapping) else _videos_in(Path(study))
     )
     in_folder = [video for _, video in videos if isinstance(video, StudyVideo)]
-    cache = Path() if isinstance(study, Mapping) else results_in(Path(study))  # tracks alone are not placed
-    setups = TableSetups(stated, in_folder, Placer(cache / PLACING))
+    placer = Placer(None if isinstance(study, Mapping) else results_in(Path(study)) / PLACING)
+    setups = TableSetups(setup or Setup(), in_folder, placer, confirmed)
     for name, video in with_progress(videos, "measuring", unit="videos"):
         with table.noting_failure(name):
             placed = setup_of(video, setups)
@@ -143,12 +146,12 @@ class Measured(NamedTuple):
 class StudyTable:
     """Collects the rows of one video after another, and keeps none of their tracks."""
 
-    def __init__(self, stated: Setup, part: str | None, bin_s: float | int | None) -> None:
+    def __init__(self, part: str | None, bin_s: float | int | None) -> None:
         if bin_s is not None and not MIN_BIN_S <= bin_s < inf:
             raise ValueError(f"bins of time: expected at least {MIN_BIN_S} second, got {bin_s:g}")
         self.part = part
         self.bin_s = None if bin_s is None else float(bin_s)
-        self.notes = Notes(stated)
+        self.notes = Notes()
         self._rows: list[Row] = []
         self._videos: list[tuple[str, Video]] = []
 
@@ -156,7 +159,7 @@ class StudyTable:
         self, name: str, video: Video, placed: PlacedSetup
     ) -> tuple[Measured, Recording, dict[str, AnimalPath]]:
         """Return a video's rows, and what they were measured on. Raises ValueError or OSError."""
-        recording = _read(name, video, placed.setup)
+        recording = _read(name, video, placed)
         followed = animal_paths(recording, self.part)
         is_jump = np.any([path.is_jump for path in followed.values()], axis=0)
         oddities = oddities_of(video, placed, recording, np.compress(is_jump, recording.frames).tolist())
@@ -183,7 +186,7 @@ class StudyTable:
         headings = [heading for row in self._rows for heading in row if heading != "setup"]
         empty: Row = dict.fromkeys(headings, nan)
         rows = [empty | row for row in self._rows]
-        notes = self.notes.sentences()
+        notes = self.notes.sentences(setups)
         return Summary(rows=rows, notes=notes, _videos=self._videos, _setup=setups, _part=self.part)
 
 
@@ -201,30 +204,26 @@ def _videos_in(folder: Path) -> list[tuple[str, Video]]:
     if not folder.is_dir():
         raise ValueError(f"{folder}: expected the folder of a study, or a folder of results")
     videos = study_videos(folder)
-    if all(not (video.result or video.about or video.failure) for video in videos):
+    if all(not (video.result or video.record or video.failure) for video in videos):
         advice = "name the folder that the app was started with, or the --out of retracker track --save npz"
         raise ValueError(f"{folder}: holds no results; {advice}")
     return [(video.name, video) for video in videos]
 
 
-def _read(name: str, video: Video, setup: Setup) -> Recording:
+def _read(name: str, video: Video, placed: PlacedSetup) -> Recording:
+    setup = placed.setup
     if isinstance(video, VideoTracks):
         return recording_of(name, video, setup, Chosen())
     tracks = video.tracks(MIN_CONFIDENCE if setup.min_confidence is None else float(setup.min_confidence))
-    about = video.about
-    chosen = Chosen()
-    if about.get("frames"):
-        first, last = about["frames"]
-        chosen = Chosen(first or None, last if last + 1 != about["film"]["num_frames"] else None)
+    record = video.record
+    chosen, points = (record.chosen, record.points) if record else (Chosen(), ())
 
     # A fixed point is no part of a body, nor is a point that was clicked beside those of a detector.
-    kinds = (Kind.FIXED, Kind.TRACKED) if about.get("detected") else (Kind.FIXED,)
-    labels = {
-        point["name"] or str(point["id"]) for point in about.get("points", ()) if point["kind"] in kinds
-    }
+    kinds = (Kind.FIXED, Kind.TRACKED) if record and record.detected else (Kind.FIXED,)
+    labels = {point["name"] or str(point["id"]) for point in points if point["kind"] in kinds}
     landmarks = [n for n, label in enumerate(tracks.labels) if label in labels]
     still = still_columns(tracks) if video.is_foreign else []  # people label an arena's corners as body parts
-    recording = recording_of(name, tracks, setup, chosen, [*landmarks, *still])
+    recording = recording_of(name, tracks, setup, chosen, [*landmarks, *still], is_placed=placed.holds)
     return replace(recording, still_parts=tuple(tracks.labels[n] for n in still))
 
 

@@ -12,8 +12,8 @@ from retracker.media.labels.formats.project import project_file
 from retracker.media.series import natural_order
 from retracker.results import TrackResult, read_tracks
 from retracker.study.batch.states import ResultStates, State
-from retracker.study.project.descriptions import About
 from retracker.study.project.listing import UNUSED, WorkDone
+from retracker.study.project.records import VideoRecord
 from retracker.study.project.reviewed import restore_record, were_removed
 from retracker.study.project.saved_study import (
     SavedStudy,
@@ -26,6 +26,7 @@ from retracker.study.project.sources import contents_of
 from retracker.study.results.analyses import Analysis
 from retracker.study.results.foreign_results import ForeignResults
 from retracker.study.results.result_folder import ResultFolder
+from retracker.study.setup.setups import NO_SETUP, Setup
 from retracker.study.table.other_results import OtherResults, videos_of
 
 
@@ -37,7 +38,8 @@ class StudyVideo(NamedTuple):
     result: Path | None  # None also if the file could not be given the latest edits
     is_finished: bool
     failure: str  # why it has no result, if that is known
-    about: About  # what the project says of it; empty if nobody has worked on it
+    record: VideoRecord | None = None  # None if nobody has worked on it
+    setup: Setup = NO_SETUP  # that the record is linked to
     is_outdated: bool = False
     analysis: Analysis | None = None  # if another program has written its result
 
@@ -56,26 +58,30 @@ class StudyVideo(NamedTuple):
 
     def with_analysis(self, analysis: Analysis | None) -> StudyVideo:
         """Give it another program's result, unless that would hide a failure of the user's own work."""
-        if analysis is None or (self.failure and self.about.get("points")):
+        if analysis is None or (self.failure and self.record and self.record.points):
             return self
         return self._replace(result=analysis.file, is_finished=True, failure="", analysis=analysis)
 
+    def with_setup(self, setups: Mapping[str, Setup]) -> StudyVideo:
+        """Give it its own among the setups of its project."""
+        return self._replace(setup=setups.get(self.record.link.key, NO_SETUP)) if self.record else self
+
     @staticmethod
     def without_result(name: str, path: Path, failure: str = "") -> StudyVideo:
-        return StudyVideo(name, path, None, is_finished=False, failure=failure, about={})
+        return StudyVideo(name, path, None, is_finished=False, failure=failure)
 
     @staticmethod
     def of(
-        name: str, path: Path, about: About | None, done: WorkDone, results: ResultStates, failure: str
+        name: str, path: Path, record: VideoRecord | None, done: WorkDone, results: ResultStates, failure: str
     ) -> StudyVideo:
         result = results.of(path)
-        if failure or result is None or were_removed(about, result):
+        if failure or result is None or were_removed(record, result):
             cause = failure or results.failure_of(path)
-            return StudyVideo(name, path, None, is_finished=False, failure=cause, about=about or {})
-        detected = (about or {}).get("detected", 0)
+            return StudyVideo(name, path, None, is_finished=False, failure=cause, record=record)
+        detected = record.detected if record else 0
         is_finished = detected == 1 or (result.contents.is_finished if result.contents.run else not detected)
         is_outdated = result.video.has_other_contents(path) or results.state_of(path, done) is not State.DONE
-        return StudyVideo(name, path, result.path, is_finished, "", about or {}, is_outdated)
+        return StudyVideo(name, path, result.path, is_finished, "", record, is_outdated=is_outdated)
 
 
 def study_videos(folder: Path) -> list[StudyVideo]:
@@ -101,7 +107,7 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     loose = _loose_results(folder, videos, results, has_videos=has_videos)
 
     # The results of other programs go to the videos that have none of ours.
-    tracked = tracked_videos({video.path: video.about or None for video in videos}, results)
+    tracked = tracked_videos({video.path: video.record for video in videos}, results)
     tracked |= videos_of([one.result for one in loose if one.result], names)
     root = source if source.is_dir() else source.parent
     foreign = ForeignResults(root, [*names, *tracked], tracked)
@@ -128,7 +134,7 @@ def is_filmed(video: Path, results: ResultFolder) -> bool:
     return not DRAWN.fullmatch(video.stem) or results.of(video) is not None
 
 
-def tracked_videos(videos: Mapping[Path, About | None], results: ResultFolder) -> set[Path]:
+def tracked_videos(videos: Mapping[Path, VideoRecord | None], results: ResultFolder) -> set[Path]:
     """Select the videos that have a result of ReTracker. Each comes with what the project says of it."""
     own = {video: results.of(video) for video in videos}
     return {video for video, result in own.items() if result and not were_removed(videos[video], result)}
@@ -141,7 +147,7 @@ def _loose_results(
     loose = []
     for name, file in others.below(folder).items():
         failure = others.why_not_in_study(file) if has_videos else others.why_no_animal(file)
-        loose.append(StudyVideo(name, file, None if failure else file, not failure, failure, {}))
+        loose.append(StudyVideo(name, file, None if failure else file, not failure, failure))
     return loose
 
 
@@ -161,7 +167,7 @@ def _reviewed(names: dict[Path, str], results: ResultStates, study: SavedStudy |
     failures = {}
     for video in names:
         result = results.of(video)
-        if study and result and not result.is_recorded and restore_record(study.about(video), result):
+        if study and result and not result.is_recorded and restore_record(study.record(video), result):
             results.forget(result.name)
         try:
             if study and study.is_behind(video, results.of(video)):
@@ -171,12 +177,13 @@ def _reviewed(names: dict[Path, str], results: ResultStates, study: SavedStudy |
         except ValueError as error:
             failures[video] = str(error).removeprefix(f"{video.name}: ")
     results.scan()
-    descriptions = study.descriptions(names) if study else {}
+    records = study.records(names) if study else {}
     videos = []
     for video, name in names.items():
-        about = descriptions.get(video)
-        done = study.work_done(video, about) if study else UNUSED
-        videos.append(StudyVideo.of(name, video, about, done, results, failures.get(video, "")))
+        record = records.get(video)
+        done = study.work_done(video, record) if study else UNUSED
+        listed = StudyVideo.of(name, video, record, done, results, failures.get(video, ""))
+        videos.append(listed.with_setup(study.setups if study else {}))
     return videos
 
 

@@ -1,20 +1,30 @@
 """The setup with which the table measures each video: the app's or a stated one, in its place."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import astuple, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from retracker.media.files import sample_of
+from retracker.media.files import folded
 from retracker.media.folders import is_video
 from retracker.media.video import probe
-from retracker.study.project.video_setups import CameraVideo, VideoSetup, places_of
+from retracker.study.project.migrations import with_background
 from retracker.study.results.following import known_video
 from retracker.study.results.output_names import HIDDEN
-from retracker.study.setup.placements import UNMOVED, Camera, Placing
+from retracker.study.setup.links import SetupLink
 from retracker.study.setup.placer import Placer
-from retracker.study.setup.setups import Setup, is_in_pixels, left_by, overridden, placed_setup
+from retracker.study.setup.setup_files import video_of
+from retracker.study.setup.setups import (
+    NO_SETUP,
+    OF_ITS_VIDEO,
+    Setup,
+    is_matched,
+    overridden,
+    placed_setup,
+    stated_in,
+    without,
+)
 from retracker.study.table.study_videos import StudyVideo
 
 PLACING = Path(HIDDEN, "placing")  # beside the results
@@ -24,84 +34,117 @@ class PlacedSetup(NamedTuple):
     """The setup of one video."""
 
     setup: Setup  # in its pixels
-    original: object  # equal for all videos of one setup, wherever that lies in each
-    placing: Placing | None = None  # still waiting, if a video is missing; None if it is not to be placed
-    is_dragged: bool = False
+    original: Setup  # equal for all videos of one setup, wherever that lies in each
+    states: tuple[
+        str, ...
+    ] = ()  # of the links of the app's setup and the stated one, as far as they say anything
+    holds: bool = True
+    drawn_height: int | None = None  # of the frames in which its zones were drawn
+
+
+class Frames(NamedTuple):
+    """What is known of a video's frames."""
+
+    file: Path | None = None
+    height: int | None = None
+    pixel_aspect: float = 1.0
 
 
 class TableSetups:
-    """Raises ValueError if the video of the stated setup is not found."""
+    """Raises ValueError if the video of the stated setup is not found, or one that is ``confirmed``."""
 
-    def __init__(self, stated: Setup, videos: Iterable[StudyVideo], placer: Placer) -> None:
-        videos = list(videos)
-        self._stated = replace(stated, video=None, video_sample=None)
-        self._picture = _picture_of(stated, videos) if is_in_pixels(stated) else None
+    def __init__(
+        self,
+        stated: Setup,
+        videos: Iterable[StudyVideo],
+        placer: Placer,
+        confirmed: Collection[str] | bool = False,
+    ) -> None:
+        self._videos = list(videos)
         self._placer = placer
-        self._videos = [_camera_video(video) for video in videos if video.about]
+        self._confirmed = _confirmed_names(confirmed, [video.name for video in self._videos])
+        self._completed: dict[str, Setup] = {}
+        self.assumed_video = ""  # the name of the one that a stated setup is taken to be of, if it names none
+        self.are_unrelated = False  # no video looks like most others
+        self.stated = self._with_background(stated) if is_matched(stated) else stated
+
+    def _with_background(self, stated: Setup) -> Setup:
+        if stated.background is not None:
+            return stated
+        files = [(video, file) for video in self._videos if (file := _file_of(video))]
+        if stated.video is not None:
+            return self._placer.drawn_on(
+                stated, video_of(stated, [(video.name, file) for video, file in files])
+            )
+        names = {file: video.name for video, file in files if video.result}
+        if not names or (usual := self._placer.most_usual(list(names))) is None:
+            self.are_unrelated = len(names) > 1
+            return without(stated, OF_ITS_VIDEO)
+        self.assumed_video = names[usual]
+        return self._placer.drawn_on(stated, usual)
 
     def of(self, video: StudyVideo | None) -> PlacedSetup:
         """None stands for tracks that are in memory. Raises ValueError or OSError."""
-        file = _file_of(video) if video else None
-        about = video.about if video else {}
-        aspect = float(about.get("film", {}).get("pixel_aspect") or _pixel_aspect(file))
-        own = VideoSetup.stored(about)
+        frames = _frames_of(video) if video else Frames()
+        is_confirmed = video is not None and video.name in self._confirmed
+        stated = without(self.stated, OF_ITS_VIDEO)
+        stored, link = self._stored(video)
+        original = overridden(without(stored, OF_ITS_VIDEO), stated)
+
+        # Of the app's setup, only what is not replaced needs its place.
+        left = without(stored, stated_in(stated))
+        link = self._placed(link, stored, frames, is_confirmed=is_confirmed) if is_matched(left) else link
+        own = self._placed(SetupLink(), self.stated, frames, is_confirmed=is_confirmed)
+        setup = overridden(
+            without(link.in_video(stored, frames.height, frames.pixel_aspect), OF_ITS_VIDEO),
+            placed_setup(stated, own.placement(self.stated, frames.height), frames.pixel_aspect),
+        )
+        states = link.state(left), own.state(self.stated)
+        holds = link.holds(left) and own.holds(self.stated)
+        height = (self.stated if stated.zones else stored).video_height
+        return PlacedSetup(setup, original, tuple(filter(None, dict.fromkeys(states))), holds, height)
+
+    def _stored(self, video: StudyVideo | None) -> tuple[Setup, SetupLink]:
+        if video is None or (record := video.record) is None:
+            return NO_SETUP, SetupLink()
+        key, setup = record.link.key, video.setup
+        if setup.video_sample and setup.background is None:
+            if key not in self._completed:
+                links = [(one.path, one.record.link) for one in self._videos if one.record]
+                self._completed[key] = with_background(key, setup, links, self._placer)
+            setup = self._completed[key]
+        names = {point["id"]: point["name"] for point in record.points}
+        return record.measuring.applied_to(setup, names), record.link
+
+    def _placed(self, link: SetupLink, setup: Setup, frames: Frames, *, is_confirmed: bool) -> SetupLink:
+        if frames.file is not None:
+            link = link.placed(setup, frames.file, frames.pixel_aspect, self._placer)
+        return replace(link, repair=link.found) if is_confirmed and not link.holds(setup) else link
+
+
+def _confirmed_names(confirmed: Collection[str] | bool, names: list[str]) -> set[str]:
+    """A video may be given by a longer path, as a shell completes it."""
+    if isinstance(confirmed, bool):
+        return set(names) if confirmed else set()
+    chosen = set()
+    for given in [confirmed] if isinstance(confirmed, str) else confirmed:
+        path = "/" + folded(str(given).replace("\\", "/"))
+        if not (fitting := [name for name in names if path.endswith(f"/{folded(name)}")]):
+            raise ValueError(f"{given}: cannot be confirmed, as the table has no video of that name")
+        chosen.add(max(fitting, key=len))
+    return chosen
+
+
+def _frames_of(video: StudyVideo) -> Frames:
+    file = _file_of(video)
+    facts = video.record and video.record.video
+    if facts and facts.pixel_aspect:
+        return Frames(file, facts.height, facts.pixel_aspect)
+    with suppress(ValueError, OSError):  # its tracks are measured all the same
         if file is not None:
-            own = own.placed(file, self._videos, self._placer, aspect)
-        names = {point["id"]: point["name"] or point["id"] for point in about.get("points", ())}
-        stored = own.for_table(aspect, names)
-
-        camera = own.camera
-        original = placed_setup(stored, camera.placement.inverse(), aspect) if camera else stored
-        original_numbers = _rounded(astuple(overridden(original, self._stated)))
-        if self._picture is not None:
-            stated, placing = self._placed(self._picture, file, aspect)
-            return PlacedSetup(overridden(stored, stated), original_numbers, placing)
-        setup = overridden(stored, self._stated)
-        if camera is None or not is_in_pixels(left_by(self._stated, stored)):
-            return PlacedSetup(setup, original_numbers)
-        is_matched = camera.follows and not camera.is_dragged
-        return PlacedSetup(setup, original_numbers, camera.placing if is_matched else None, camera.is_dragged)
-
-    def _placed(self, picture: Path, file: Path | None, aspect: float) -> tuple[Setup, Placing]:
-        if file is None:
-            return self._stated, Placing.WAITING
-        placement = self._placer.find(picture, file, places_of(self._stated, aspect))
-        if placement is None:
-            return self._stated, Placing.LOST
-        placing = Placing.UNMOVED if placement == UNMOVED else Placing.MOVED
-        return placed_setup(self._stated, placement, aspect), placing
-
-
-def _camera_video(video: StudyVideo) -> CameraVideo:
-    camera = video.about.get("measuring", {}).get("camera")
-    return CameraVideo(video.path, video.about["film"].get("sample", ""), camera and Camera.from_json(camera))
-
-
-def _picture_of(stated: Setup, videos: list[StudyVideo]) -> Path | None:
-    """Find the video of a setup by its path, by its name in the study, or else by its contents."""
-    if stated.video is None:
-        return None
-    path, sample = Path(stated.video), stated.video_sample or ""
-    files = [file for video in videos if (file := _file_of(video))]
-    named = path if path.is_file() else _namesake(path, files)
-    if named and sample_of(named).startswith(sample):
-        return named
-    same = next((file for file in files if sample and sample_of(file).startswith(sample)), None)
-    if named:
-        advice = f"name {same or 'that one'}, or remove video_sample if the setup is right in this one"
-        raise ValueError(f"{named}: is another file than the video in which the setup was made; {advice}")
-    if same is None:
-        advice = "state its present path, or no video to use the setup as it is in all"
-        raise ValueError(f"{path}: the video in which the setup was made is not found; {advice}")
-    return same
-
-
-def _namesake(path: Path, files: list[Path]) -> Path | None:
-    """Find the only file whose path ends most like this one."""
-    for depth in range(len(path.parts), 0, -1):
-        if len(alike := [file for file in files if file.parts[-depth:] == path.parts[-depth:]]) == 1:
-            return alike[0]
-    return None
+            info = probe(file)
+            return Frames(file, info.height, float(info.pixel_aspect))
+    return Frames(None, facts.height if facts else None)
 
 
 def _file_of(video: StudyVideo) -> Path | None:
@@ -111,16 +154,3 @@ def _file_of(video: StudyVideo) -> Path | None:
         known = known_video(path)
         path = Path("" if known.has_other_contents(known.place) else known.place)
     return path if is_video(path) and path.is_file() else None
-
-
-def _pixel_aspect(file: Path | None) -> float:
-    with suppress(ValueError, OSError):
-        return float(probe(file).pixel_aspect) if file else 1.0
-    return 1.0
-
-
-def _rounded(values: object) -> object:
-    """Placing a setup and taking that back changes the last digits of its numbers."""
-    if isinstance(values, tuple):
-        return tuple(map(_rounded, values))
-    return float(f"{round(values, 9):.7g}") if isinstance(values, float) else values

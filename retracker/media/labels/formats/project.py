@@ -4,7 +4,7 @@ import atexit
 import json
 import shutil
 import zipfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import product
 from math import nan
@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 7
+VERSION = 8
 SUFFIX = ".retracker"
 PROJECT = f"labels{SUFFIX}"  # of a folder
 UPLOADS = "uploads"  # beside it
@@ -69,7 +69,7 @@ def videos_of(about: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return {prefix_of(n): video for n, video in enumerate([about, *about.get("others", ())])}
 
 
-def roles_of(points: list[dict[str, Any]]) -> list[tuple[str | None, str]]:
+def roles_of(points: Sequence[Mapping[str, Any]]) -> list[tuple[str | None, str]]:
     """The individual and the part of each point of a video. Up to version 4, only its name tells its part."""
     individuals = [None if point.get("individual") is None else str(point["individual"]) for point in points]
     told = parts_of([point["name"] for point in points], individuals)

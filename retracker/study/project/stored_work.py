@@ -1,10 +1,8 @@
-"""The work on one video as JSON, without its tracks: what a project says of that video."""
+"""Turning the work on one video into its record, and back."""
 
-import json
-from collections.abc import Iterable, Mapping
-from hashlib import sha256
+from collections.abc import Iterable, Mapping, Sequence
 from operator import index
-from typing import Any
+from typing import Literal
 
 import numpy as np
 
@@ -13,9 +11,7 @@ from retracker.media.labels.formats.project import (
     roles_of,
 )
 from retracker.results.review import APPROVED, DISMISSED
-from retracker.study.project.clips import Ruler, SessionClip
-from retracker.study.project.detector import Exchange
-from retracker.study.project.measuring import Measuring
+from retracker.study.project.clips import SessionClip
 from retracker.study.project.points import (
     TRACK,
     Anchor,
@@ -24,78 +20,91 @@ from retracker.study.project.points import (
     Predicted,
     checked_name,
 )
+from retracker.study.project.records import PointEntry, VideoFacts, VideoRecord
 from retracker.study.project.session import Session, Work
 
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 # What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
 
-SETTLED = {"approved": APPROVED, "dismissed": DISMISSED}  # a point's intervals that have this confidence
+# A point's intervals that have this confidence.
+SETTLED: dict[Literal["approved", "dismissed"], float] = {"approved": APPROVED, "dismissed": DISMISSED}
 
-About = dict[str, Any]
 
-
-def describe(session: Session) -> About:
+def record_of_work(session: Session) -> VideoRecord:
     """Describe a session, whose lock is held."""
     clip, work = session.load()
-    points = work.points.values()
-    video = {"name": clip.name, "bytes": clip.num_bytes, "sha256": session.digest}
-    video["pixel_aspect"] = float(clip.pixel_aspect)
-    return {
-        "film": video | {"width": clip.size[1], "height": clip.size[0], "num_frames": clip.num_frames},
-        "frames": [work.span[0], work.span[-1]],
-        "ruler": work.ruler and work.ruler._asdict(),
-        "measuring": work.measuring.to_json(),
-        "points": [
-            {
-                "id": p.key,
-                "name": p.name,
-                "hue": p.hue,
-                "anchors": p.anchors,
-                "wrong": p.wrong,
-                "kind": p.kind,
-            }
-            | ({} if p.individual is None else {"individual": p.individual, "part": p.part})
-            | ({"predicted": [anchor.t for anchor in p.predicted]} if p.predicted else {})
-            | ({"occluded": [(t, *xy) for t, xy in p.occluded.items()]} if p.occluded else {})
-            for p in points
-        ],
-        "exchanges": [(t, list(partners.items())) for t, partners in work.exchanges],
-        "suggested": sorted(session.suggested),
-    }
+    video = VideoFacts(
+        name=clip.name,
+        bytes=clip.num_bytes,
+        height=clip.size[0],
+        width=clip.size[1],
+        num_frames=clip.num_frames,
+        pixel_aspect=float(clip.pixel_aspect),
+        sha256=session.digest,
+    )
+    return VideoRecord(
+        video=video,
+        link=work.link,
+        chosen=work.chosen,
+        measuring=work.measuring,
+        points=list(map(_entry, work.points.values())),
+        exchanges=work.exchanges,
+        suggested=session.suggested,
+    )
 
 
-def answers_of(point: Point) -> About:
-    """Describe what else a study needs to make a point's track again from the detector's result."""
+def with_answers(entry: PointEntry, point: Point) -> PointEntry:
+    """Add what else a study needs to make a point's track again from the detector's result."""
     if point.column is None:
-        return {}
-    answers: About = {"column": point.column}
+        return entry
+    entry = entry | {"column": point.column}
     if waiting := [(t, *xy) for t, xy in point.replaced.items() if point.track["stale"][t : t + 1].any()]:
-        answers["replaced"] = waiting
+        entry["replaced"] = waiting
     for key, confidence in SETTLED.items():
         is_settled = point.track["confidence"] == np.float32(confidence)
         if is_settled.any():
             bounds = np.flatnonzero(np.diff(is_settled, prepend=False, append=False))
-            answers[key] = (bounds.reshape(-1, 2) - (0, 1)).tolist()
-    return answers
+            entry[key] = (bounds.reshape(-1, 2) - (0, 1)).tolist()
+    return entry
 
 
-def work_of(about: About, clip: SessionClip, tracks: Mapping[int, np.ndarray]) -> Work:
+def work_of(record: VideoRecord, clip: SessionClip, tracks: Mapping[int, np.ndarray]) -> Work:
     """Build the described work, with the tracks of some points by their places. Raises one of UNREADABLE."""
-    points = _points(about["points"], clip, tracks) if about["points"] else {}
-    first, last = map(int, about["frames"] or (0, clip.num_frames - 1))
-    if not 0 <= first <= last < clip.num_frames:
+    span = record.chosen.among(clip.num_frames)
+    if not 0 <= span.start < span.stop <= clip.num_frames:
         raise ValueError("its chosen frames are not in the video")
     return Work(
-        points=points,
-        span=range(first, last + 1),
-        ruler=Ruler.of(**about["ruler"]) if about["ruler"] else None,
-        measuring=Measuring.stored(about.get("measuring", {}), points),
-        exchanges=tuple(Exchange(index(t), dict(partners)) for t, partners in about.get("exchanges", ())),
+        points=_points(record.points, clip, tracks) if record.points else {},
+        num_frames=clip.num_frames,
+        chosen=record.chosen,
+        link=record.link,
+        measuring=record.measuring,
+        exchanges=record.exchanges,
     )
 
 
-def _points(entries: list[About], clip: SessionClip, tracks: Mapping[int, np.ndarray]) -> dict[int, Point]:
+def _entry(point: Point) -> PointEntry:
+    entry = PointEntry(
+        id=point.key,
+        name=point.name,
+        hue=point.hue,
+        anchors=point.anchors,
+        wrong=point.wrong,
+        kind=point.kind,
+    )
+    if point.individual is not None:
+        entry |= {"individual": point.individual, "part": point.part}
+    if point.predicted:
+        entry["predicted"] = [anchor.t for anchor in point.predicted]
+    if point.occluded:
+        entry["occluded"] = [(t, *xy) for t, xy in point.occluded.items()]
+    return entry
+
+
+def _points(
+    entries: Sequence[PointEntry], clip: SessionClip, tracks: Mapping[int, np.ndarray]
+) -> dict[int, Point]:
     points: dict[int, Point] = {}
     for n, (entry, (individual, part)) in enumerate(zip(entries, roles_of(entries), strict=True)):
         key, hue = int(entry["id"]), float(entry["hue"])
@@ -128,18 +137,10 @@ def _untracked(kind: Kind, anchors: Iterable[Anchor], clip: SessionClip) -> np.n
     return Point(0, 0.0, (), np.zeros(clip.num_frames, TRACK)).restarted(kind, anchors).track
 
 
-def _occluded(entry: dict[str, Any], clip: SessionClip) -> dict[int, tuple[float, ...]]:
+def _occluded(entry: PointEntry, clip: SessionClip) -> dict[int, tuple[float, ...]]:
     occluded = {index(t): tuple(map(float, estimate)) for t, *estimate in entry.get("occluded", ())}
     for t, estimate in occluded.items():
         clip.check_frame(t)
         if len(estimate) not in (0, 2) or not np.isfinite(estimate).all():
             raise ValueError("a hidden point has no valid position")
     return occluded
-
-
-def edits_hash(about: About | None) -> str:
-    """Hash all of a video's description that its reviewed file depends on; empty if that is nothing."""
-    if about is None or not about["points"]:
-        return ""
-    edits = [about["points"], about.get("exchanges"), about["frames"]]
-    return sha256(json.dumps(edits, sort_keys=True).encode()).hexdigest()[:24]
