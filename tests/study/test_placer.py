@@ -267,10 +267,10 @@ def test_a_frame_that_differs_is_no_bump(shared, picture, tmp_path, odd):
     assert is_unmoved(place(shared, picture, video))
 
 
-def test_a_camera_that_is_carried_is_not_said_to_be_bumped(shared, tmp_path):
-    shifts = np.cumsum([0, 3, 2j, 9, -3, 4j, -2, 3, 5j])
+def test_a_camera_that_is_carried_is_placed_as_it_begins_and_is_not_bumped(shared, picture, tmp_path):
+    shifts = np.cumsum([0, 6 + 4j, 2j, 9, -3, 4j, -2, 3, 5j])
     video = write(tmp_path / "carried.mp4", [moved(room(), about_centre(shift)) for shift in shifts])
-    assert is_unmoved(shared.place(WITH_ARENA, video, 1.0))
+    assert is_unmoved(place(shared, picture, video))
 
 
 def test_the_most_usual_video_is_the_first_of_those_that_agree(shared, picture, bumped, tmp_path):

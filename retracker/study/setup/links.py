@@ -7,7 +7,15 @@ from typing import Any
 
 from retracker.study.setup.placements import Finding, Placement
 from retracker.study.setup.placer import Placer, basis_of
-from retracker.study.setup.setups import Setup, by_size, holds, is_matched, placed_setup, with_pixel_aspect
+from retracker.study.setup.setups import (
+    Setup,
+    by_size,
+    holds,
+    is_in_pixels,
+    is_matched,
+    placed_setup,
+    with_pixel_aspect,
+)
 
 WAITING, REPAIRED, RESIZED = "waiting", "repaired", "resized"  # the states of a link besides its finding
 
@@ -49,7 +57,7 @@ class SetupLink:
 
     def state(self, setup: Setup) -> str:
         """Say in a word what the user is to be told of it; empty if nothing."""
-        if self.repair is not None:
+        if self.repair is not None and is_in_pixels(setup):
             return REPAIRED
         if not is_matched(setup):
             return ""

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property, lru_cache
 from hashlib import sha256
-from itertools import pairwise
 from pathlib import Path
 from threading import RLock
 from typing import Any, NamedTuple
@@ -19,10 +18,11 @@ from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
 from retracker.media.files import existing_file, sample_of, write_text
 from retracker.media.video import probe
-from retracker.study.setup.backgrounds import Image, background_of, decoded, sampled_frames
+from retracker.study.setup.backgrounds import background_of, decoded, sampled_frames
+from retracker.study.setup.bumps import steady_beginning
 from retracker.study.setup.comparison import NOTHING_DRAWN, Comparison, Layout
-from retracker.study.setup.edges import MIN_CORRELATION, Scene
-from retracker.study.setup.motions import MIN_MOVING, proposed_motions
+from retracker.study.setup.edges import Scene
+from retracker.study.setup.motions import proposed_motions
 from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
 from retracker.study.setup.setups import Setup, holds, shapes_of
 from retracker.study.setup.zones import Circle
@@ -30,8 +30,6 @@ from retracker.study.setup.zones import Circle
 METHOD = 3  # raise it when backgrounds are made or compared in another way
 KEPT_BACKGROUNDS = 16  # in memory
 MAX_COMPARED = 9  # videos of a study, among which the most usual one is looked for
-BUMP_SHARE = 0.75  # of the edges that a video's frames usually have in common; fewer are looked into
-MIN_BUMP_PX = 4.0  # of a background; less is a tremor
 DAMAGED = (OSError, ValueError, LookupError, TypeError)  # what reading a cached file may raise
 
 
@@ -148,28 +146,10 @@ class Placer:
             decoded(background := b64decode(known["background"]))
             return View(background, int(known["height"]), known["is_bumped"] is True)
         frames = sampled_frames(video)
-        steady = frames[: self._num_before_bump(frames)]
-        view = View(background_of(steady), probe(video).height, is_bumped=len(steady) < len(frames))
+        num_steady, is_bumped = steady_beginning(frames, self._propose)
+        view = View(background_of(frames[:num_steady]), probe(video).height, is_bumped)
         self._remember(sample[:24], view._asdict() | {"background": b64encode(view.background).decode()})
         return view
-
-    def _num_before_bump(self, frames: Sequence[Image]) -> int:
-        """A hand or a lamp also changes a frame, so a bump counts only if the scene is found elsewhere."""
-        pairs = list(pairwise(map(Scene, frames)))
-        if not pairs:
-            return len(frames)
-        shares = np.array([_shares_in_common(*pair) for pair in pairs])
-        kept = (shares / np.median(shares, axis=0)).min(1)
-        if kept.min() > BUMP_SHARE:
-            return len(frames)
-        if 2 * sum(Comparison(*pair).unmoved() is not None for pair in pairs) <= len(pairs):
-            return len(frames)  # the camera is carried, which is no bump
-        first, second = pairs[kept.argmin()]
-        found = Comparison(first, second).placement(self._propose)
-        starts = first.edges.start
-        has_moved = found.finding in (Finding.MOVED, Finding.BOX_MOVED)
-        is_bump = has_moved and np.median(abs(found.box(starts) - starts)) > MIN_BUMP_PX
-        return int(kept.argmin()) + 1 if is_bump else len(frames)
 
     def _propose(self, first: Scene, second: Scene) -> list[Similarity]:
         return proposed_motions(self._model, first, second)
@@ -214,16 +194,6 @@ def _layout(setup: Setup, pixel_aspect: float, to_background: Similarity) -> Lay
         xy for shape in shapes for xy in ([shape.centre] if isinstance(shape, Circle) else shape.outline)
     ]
     return Layout(places(outline), setup.arena is not None, places(anchors))
-
-
-def _shares_in_common(first: Scene, second: Scene) -> list[float]:
-    """Find the share of all edges that have stayed, and that of the lines, among which are a box's walls."""
-    edges = first.edges
-    has_stayed = first.correlation(second, IDENTITY) > MIN_CORRELATION
-    kinds = np.ones_like(has_stayed), edges.is_line
-    return [
-        (MIN_MOVING + edges[has_stayed & kind].votes) / (MIN_MOVING + edges[kind].votes) for kind in kinds
-    ]
 
 
 def _hash(content: bytes) -> str:
