@@ -7,7 +7,7 @@ import numpy as np
 
 from retracker.study.setup.backgrounds import Image
 from retracker.study.setup.comparison import MIN_FOUND, MIN_SCENE, Comparison, Proposer
-from retracker.study.setup.edges import MIN_CORRELATION, Scene
+from retracker.study.setup.edges import Scene
 from retracker.study.setup.motions import MIN_MOVING
 from retracker.study.setup.placements import IDENTITY, Finding
 
@@ -48,7 +48,7 @@ def _has_moved(first: Scene, second: Scene, propose: Proposer) -> bool:
 def _shares_in_common(first: Scene, second: Scene) -> list[float]:
     """Find the share of all edges that have stayed, and that of the lines, among which are a box's walls."""
     edges = first.edges
-    has_stayed = first.correlation(second, IDENTITY) > MIN_CORRELATION
+    has_stayed = first.lies_at(second, IDENTITY)
     kinds = np.ones_like(has_stayed), edges.is_line
     return [
         (MIN_MOVING + edges[has_stayed & kind].votes) / (MIN_MOVING + edges[kind].votes) for kind in kinds

@@ -12,7 +12,7 @@ import numpy as np
 from jaxtyping import Bool, Complex, Float
 
 from retracker.study.setup.edge_fit import agreeing, consensus, uncertainty_px
-from retracker.study.setup.edges import MIN_CORRELATION, Scene, as_xy
+from retracker.study.setup.edges import Scene, as_xy
 from retracker.study.setup.motions import MIN_MOVING
 from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
 
@@ -153,9 +153,7 @@ class Comparison:
         motion = self._still[0]
         mirrors = (Scene(cv2.flip(self._second.image, flip)) for flip in FLIPS)
         is_in_view = self._second.shows(motion(self._edges.start))
-        return [
-            Fit(motion, is_in_view, self._first.correlation(one, motion) > MIN_CORRELATION) for one in mirrors
-        ]
+        return [Fit(motion, is_in_view, self._first.lies_at(one, motion)) for one in mirrors]
 
     def _is_mirrored(self, fits: list[Fit], flipped: list[Fit]) -> bool:
         """Tell whether a mirror explains clearly more than all motions together do."""

@@ -101,7 +101,14 @@ class Scene:
         x, y = places.real, places.imag
         return (x > 0) & (x < self.extent.real) & (y > 0) & (y < self.extent.imag)
 
-    def correlation(self, other: Scene, motion: Similarity, shift_px: int = 0) -> Float[np.ndarray, " N"]:
+    def lies_at(self, other: Scene, motion: Similarity) -> Bool[np.ndarray, " N"]:
+        """Tell quickly which edges another scene has where a motion says. A soft one fits beside it, too."""
+        before, there, after = (
+            self._correlation(other, motion, shift) for shift in (ACROSS[0], 0, ACROSS[-1])
+        )
+        return (there > MIN_CORRELATION) & (there >= np.maximum(before, after))
+
+    def _correlation(self, other: Scene, motion: Similarity, shift_px: int) -> Float[np.ndarray, " N"]:
         """Compare the patch around each edge with its place in another scene, or with one beside that."""
         centres = self.edges.start + shift_px * self.edges.normal
         theirs = other.gradients_at(motion(centres[:, None] + PATCH)) / motion.factor
@@ -110,7 +117,7 @@ class Scene:
 
     def aligned(self, other: Scene, motion: Similarity) -> Edges:
         """Find the edges in another scene, to a fraction of a pixel, if they are near where a motion says."""
-        scores = np.stack([self.correlation(other, motion, shift) for shift in ACROSS.tolist()], axis=1)
+        scores = np.stack([self._correlation(other, motion, shift) for shift in ACROSS.tolist()], axis=1)
         best = scores[:, 1:-1].argmax(1) + 1
         before, peak, after = np.take_along_axis(scores, best[:, None] + (-1, 0, 1), axis=1).T
         is_found = (peak > MIN_CORRELATION) & (peak >= np.maximum(before, after))
