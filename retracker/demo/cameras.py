@@ -12,7 +12,7 @@ from retracker.study.errors import Conflict, NotFound, UserError, naming
 from retracker.study.project.migrations import with_background
 from retracker.study.project.session import Session
 from retracker.study.project.store import facts_of
-from retracker.study.setup.entries import ENTRIES, entries_of, setup_from, zone_entries
+from retracker.study.setup.entries import ENTRIES, setup_entries, setup_from, zone_entries
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.placements import Placement, Similarity
 from retracker.study.setup.placer import Placer, basis_of
@@ -80,9 +80,12 @@ class Cameras:
 
     def drawn_on(self, session: Session, setup: Setup) -> Setup:
         """Make a video the one that the pixels of a setup are of."""
-        video = session.video
+        video, chosen = session.video, session.work.chosen
         with naming(video.path, video.name):
-            return self.placer.drawn_on(replace(setup, video=video.name), video.path)
+            if self.placer.view(video.path, chosen).is_bumped:
+                advice = "with I and O, choose frames in which the setup is right"
+                raise Conflict(f"the camera or the box moves in the middle of {video.name}: {advice}")
+            return self.placer.drawn_on(replace(setup, video=video.name), video.path, chosen)
 
     @contextmanager
     def editing(self, session: Session) -> Iterator[None]:
@@ -110,7 +113,7 @@ class Cameras:
                 link = found
             changed = _changed(setup, changes, link, session)
             if link is found and link.found is not None:
-                link = replace(link, found=replace(link.found, basis=basis_of(changed)))
+                link = replace(link, found=replace(link.found, basis=basis_of(changed, session.work.chosen)))
             is_changed = bool(changes) or link.key != session.link.key
             session.edit(setup=changed if is_changed else None, link=link, measuring=measuring)
 
@@ -125,32 +128,30 @@ class Cameras:
             raise Conflict(f"the setup has not been placed in this video: {advice}")
         draft = _changed(session.setup, changes, link, session)
         with suppress(ValueError, OSError):
-            placed = link.placed(draft, clip.path, float(clip.pixel_aspect), self.placer)
+            placed = link.placed(draft, clip.path, float(clip.pixel_aspect), session.work.chosen, self.placer)
             return placed if placed.holds(draft) and draft.background else None
         return None
 
     def place(self, session: Session) -> None:
         """Find where the setup lies in a video, if that is due. It stays so if the video cannot be read."""
-        self.add_backgrounds(session.link.key)
         with session.lock:
             link, stored = session.link, session.setup
             work = session.work if session.is_loaded else session.stored
-        if work is None or not link.is_due(work.measuring.applied_to(stored)):
+        if work is None or not link.is_due(work.measuring.applied_to(stored), work.chosen):
             return
         with suppress(ValueError, OSError):
-            placed = link.placed(stored, session.video.path, facts_of(session).pixel_aspect or 1, self.placer)
+            aspect = facts_of(session).pixel_aspect or 1
+            placed = link.placed(stored, session.video.path, aspect, work.chosen, self.placer)
             with self._lock, session.lock:
                 if session.link == link and session.setup.background is stored.background:
                     self._store.set_link(session, placed)
 
-    def add_backgrounds(self, *keys: str) -> None:
-        """Complete some setups of an older project."""
-        for key in keys:
-            setup = self._setups.get(key, Setup())
-            if setup.video_sample and setup.background is None:
-                videos = [(one.video.path, one.link) for one in self._sessions if one.is_used]
-                complete = with_background(key, setup, videos, self.placer)
-                self._setups[key] = taking(self._setups[key], OF_ITS_VIDEO[1:], complete)
+    def add_backgrounds(self) -> None:
+        """Complete the setups of an older project, after it has been opened."""
+        for key, setup in list(self._setups.items()):
+            videos = ((one.video.path, one.link) for one in self._sessions if one.is_used)
+            if (complete := with_background(key, setup, videos, self.placer)) is not setup:
+                self._replace(key, taking(self._setups[key], OF_ITS_VIDEO[1:], complete))
 
     def set_following(self, session: Session, *, is_on: bool, from_here: bool = False) -> None:
         """Switch placing on or off for a camera. Off, its setup lies in all videos as it was drawn.
@@ -190,7 +191,7 @@ class Cameras:
         for session in (one for one in self._sessions if one.is_loaded and one is not editor):
             with session.derived():
                 if editor is not None:
-                    session.forget_setup(key)
+                    session.forget_setups([key])
                 if session.link.key == key:
                     session.touch(())
 
@@ -210,7 +211,9 @@ def drag(session: Session, step: Similarity | None) -> None:
         _checked(placed_setup(setup, Placement.from_json(repair.to_json()), float(clip.pixel_aspect)))
         session.edit(link=replace(link, repair=repair))
     else:
-        session.edit(setup=_checked(placed_setup(setup, Placement.of(step), float(clip.pixel_aspect))))
+        present = link.placement(setup, None)  # which only says why it does not hold
+        moved = _checked(placed_setup(setup, present.dragged(step), float(clip.pixel_aspect)))
+        session.edit(moved, link=link if link.holds(setup) else replace(link, repair=present))
 
 
 def confirm(session: Session) -> None:
@@ -272,5 +275,5 @@ def _changed(setup: Setup, changes: Json, link: SetupLink, session: Session) -> 
 
 def _checked(setup: Setup) -> Setup:
     """Raises ValueError unless a project with this setup could be opened again."""
-    setup_from(entries_of(without(setup, OF_ITS_VIDEO)))
+    setup_from(setup_entries(without(setup, OF_ITS_VIDEO)))
     return setup

@@ -17,7 +17,7 @@ from retracker.demo.uploads import file_stem
 from retracker.study.errors import Conflict, MissingVideo, NotFound, UserError
 from retracker.study.project.points import packed_track
 from retracker.study.project.session import Session
-from retracker.study.setup.entries import ENTRIES, entries_of
+from retracker.study.setup.entries import ENTRIES, setup_entries
 from retracker.study.setup.setups import OF_ITS_VIDEO, has_unit, is_shared, without
 
 STATUSES = {
@@ -68,11 +68,11 @@ def measuring_json(session: Session) -> Json:
         "has_background": setup.background is not None,
         "state": link.state(setup),
         "holds": link.holds(setup),
-        "is_due": link.is_due(setup),
+        "is_due": link.is_due(setup, work.chosen),
         "keeps_scale": link.placement(setup, None).keeps_scale,
     }
     placed = without(session.placed_setup, OF_ITS_VIDEO)
-    entries = entries_of(placed if has_unit(placed) else replace(placed, scale=None))
+    entries = setup_entries(placed if has_unit(placed) else replace(placed, scale=None))
     unstated: Json = {name: None for name in ENTRIES if name not in OF_ITS_VIDEO} | {"zones": []}
     return work.measuring.to_json() | unstated | entries | {"camera": camera}
 

@@ -117,7 +117,7 @@ class Demo:
         with ExitStack() as stack:
             self._open_workspace(stack)
             self.remarks = self._open_first()  # on what could not be opened
-            self._cameras.add_backgrounds(*self._sessions.setups)
+            self._cameras.add_backgrounds()
             applies = self.detector_file is not None and self._open_first_detector(self.detector_file)
             shutdown = stack.pop_all()
         self._first = next((key for key, one in self._sessions.by_key.items() if not one.fault), None)
@@ -270,6 +270,7 @@ class Demo:
             if path.suffix != SUFFIX:
                 return self._state(request, await run_in_threadpool(self._add_upload, path, name))
             key, remark = await run_in_threadpool(lambda: self._workspace.open_project(Project(path, name)))
+            await run_in_threadpool(self._cameras.add_backgrounds)
             path.unlink()
             folder.rmdir()
             return self._state(request, key, remark=remark)
@@ -540,6 +541,7 @@ class Demo:
             else:
                 remark = await run_in_threadpool(project.restore, session)
                 await run_in_threadpool(self._workspace.open_shared, project)
+        await run_in_threadpool(self._cameras.add_backgrounds)
         return JSONResponse({"remark": remark})
 
     def _session(self, request: Request) -> Session:

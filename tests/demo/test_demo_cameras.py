@@ -35,6 +35,11 @@ def room(seed):
     return cv2.resize(noise, None, fx=8, fy=8, interpolation=cv2.INTER_CUBIC).clip(0, 255).astype(np.uint8)
 
 
+def write_bumped(path):
+    images = [room(0)[:, shift : shift + WIDTH] // 2 for shift in [0] * 12 + [BUMP] * 8]
+    write_video(path, [torch.from_numpy(image).permute(2, 0, 1) for image in images], 10)
+
+
 def walk_through(shift, zoom):
     xy = zoom * torch.tensor([[[x + end - shift, 120.0] for end in (15, -15)] for x in range(125, 325, 10)])
     visible = torch.ones(20, 2, dtype=torch.bool)
@@ -276,17 +281,54 @@ def test_zones_that_a_video_does_not_show_are_named(folder):
 
 
 def test_a_bump_in_the_middle_empties_the_zones_but_not_a_distance(tmp_path):
-    frames = [
-        torch.from_numpy(room(0)[:, shift : shift + WIDTH]).permute(2, 0, 1)
-        for shift in [0] * 12 + [BUMP] * 8
-    ]
-    write_video(tmp_path / "a.mp4", frames, 10)
+    write_bumped(tmp_path / "a.mp4")
     walk_through(0, 1).save(tmp_path / "tracks/a_tracks.npz", video=tmp_path / "a.mp4")
     in_cm = retracker.Setup(scale=retracker.Scale(unit_per_px=0.1, unit="cm"))
     summary = retracker.summarise(tmp_path, in_cm)
     assert summary.rows[0]["distance_cm"] == pytest.approx(19)
     assert summary.notes == ["The camera or the box moves in the middle of a.mp4."]
     assert times_of(retracker.summarise(tmp_path, replace(in_cm, zones=[retracker.Circle(**ZONE)]))) == [None]
+
+
+def test_undo_does_not_reach_a_camera_that_the_video_has_left(study):
+    study.ask(SAME, "PUT", "/measuring", zones=[ZONE | {"radius": 30}])
+    for n in (SAME, BUMPED):
+        study.ask(n, "DELETE", "/camera")
+    study.ask(BUMPED, "POST", "/camera", named="1", apply=True)
+    study.client.post(f"{study.urls[SAME]}/undo")
+    assert nest(study, 0) == [160, 120, 30]
+
+
+def test_a_setup_that_is_not_placed_stays_so_as_the_videos_own_until_it_is_moved(study):
+    study.ask(OTHER, "DELETE", "/camera")
+    assert numbers(study, TIME) == TIMES
+    study.ask(OTHER, "POST", "/camera/drag", step=[1, 0, 0, 1])
+    assert numbers(study, TIME) == pytest.approx([0.8] * 5)
+
+
+def test_a_bumped_video_shares_its_setup_once_the_frames_are_chosen_in_which_that_is_right(start, folder):
+    write_bumped(folder / "0.mp4")
+    with start() as study:
+        study.ask(0, "PUT", "/measuring", zones=[ZONE | {"centre": [160 - BUMP, 120]}])
+        assert study.client.post(f"{study.urls[0]}/camera", json={"apply": True}).status_code == 409
+        study.ask(0, "PUT", "/span", first=12)
+        study.ask(0, "POST", "/camera", apply=True)
+        for n in (0, SAME):
+            study.ask(n, "POST", "/camera/place")
+        assert study.ask(0, "GET", "")["measuring"]["camera"]["holds"]
+        assert nest(study, SAME) == pytest.approx([160, 120, 42], abs=1)
+
+
+def test_a_downloaded_project_of_0_8_0_is_placed_when_it_is_opened(start, folder):
+    with start() as study:
+        set_up(study)
+        saved = study.client.post(f"{study.urls[0]}/project", json={"settings": {}}).content
+    (folder / "labels.retracker").write_bytes(saved)
+    as_of_0_8_0(folder)
+    older = (folder / "labels.retracker").rename(folder.parent / "older.retracker").read_bytes()
+    with start() as study:
+        opened = study.client.post("/api/sessions?name=older.retracker", content=older).raise_for_status()
+        assert opened.json()["measuring"]["camera"]["is_due"]
 
 
 def test_a_drag_that_shrinks_the_ruler_to_nothing_is_refused(study):
@@ -337,7 +379,11 @@ def rewrite_as_older(project, version, setups):
         del video["setup"], video["chosen"]
         frames = video["film"]["num_frames"] and [0, video["film"]["num_frames"] - 1]
         video |= {"ruler": ruler, "measuring": measuring, "frames": frames}
+    with zipfile.ZipFile(project) as archive:
+        members = {name: archive.read(name) for name in archive.namelist() if name != "project.json"}
     with zipfile.ZipFile(project, "w") as archive:
+        for name, content in members.items():
+            archive.writestr(name, content)
         archive.writestr("project.json", json.dumps(about | {"version": version}))
 
 

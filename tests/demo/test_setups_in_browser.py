@@ -160,6 +160,15 @@ def test_zones_are_renamed_and_removed_in_a_moved_video_without_shifting_the_oth
     assert tab.measuring(0)["zones"] == [ZONE | {"name": "den #2", "radius": 9}]
 
 
+def test_removing_a_zone_while_another_is_renamed_spoils_no_third(tab):
+    tab.ask(0, "PUT", "/measuring", zones=[ZONE | {"name": name} for name in ("first", "second", "third")])
+    tab.show(0)
+    tab.page.click("#zone-list button:has-text('second')")
+    tab.page.click("[aria-label='Remove the zone first']")
+    tab.page.wait_for_selector("#zone-form", state="hidden")
+    assert [zone["name"] for zone in tab.measuring(0)["zones"]] == ["second", "third"]
+
+
 def test_sharing_counts_the_videos_that_get_the_setup_and_those_that_have_it(tab):
     tab.set_up(is_shared=False)
     tab.show(0)

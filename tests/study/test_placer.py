@@ -168,6 +168,23 @@ def test_other_light_fresh_bedding_and_a_resting_animal_are_no_move(compare, mat
     assert is_unmoved(compare(first, second, SETUPS[drawn])) and matched_pairs == []
 
 
+@pytest.mark.parametrize("other", [(290, 90), (290, 210)], ids=["mirrored", "turned"])
+def test_an_animal_that_rests_in_another_corner_of_a_symmetric_box_is_no_move(compare, other):
+    assert is_unmoved(compare(with_animal(room(floor=90), 110, 90), with_animal(room(floor=90), *other)))
+
+
+def test_coarse_fresh_bedding_up_to_the_walls_is_no_move(compare):
+    images = np.full((2, HEIGHT, WIDTH), 40, np.uint8)
+    for image, grains in zip(images, np.random.default_rng(0).uniform(60, 220, (2, 48, 64)), strict=True):
+        image[60:240, 80:320] = cv2.resize(grains, (240, 180), interpolation=cv2.INTER_CUBIC).clip(0, 255)
+    assert is_unmoved(compare(*images))
+
+
+def test_a_plain_video_of_another_shape_is_cropped_and_no_smaller_copy(compare):
+    plain = np.full((HEIGHT, WIDTH), 235, np.uint8)
+    assert is_unmoved(compare(plain, plain[:200], IN_CM))
+
+
 def test_a_tremor_of_the_camera_is_no_move(compare):
     assert is_unmoved(compare(room(), moved(room(), about_centre(0.5 + 0.3j))))
 
@@ -249,14 +266,15 @@ def test_a_turn_that_a_symmetric_arena_could_feign_is_not_followed(compare, turn
     assert not holds(WITH_ARENA, compare(room(), moved(room(), about_centre(turn_deg=turn_deg))).finding)
 
 
-@pytest.mark.parametrize("num_before", [2, 9, 15])
+@pytest.mark.parametrize("num_before", [2, 11, 15])
 @pytest.mark.parametrize("later", [moved(room(), BUMP), room(push=12)], ids=["camera", "box"])
-def test_a_bump_in_the_middle_is_found_and_placed_as_the_video_begins(
+def test_a_bump_in_the_middle_is_found_and_placed_as_the_longer_part(
     shared, picture, tmp_path, later, num_before
 ):
     video = write(tmp_path / "bump.mp4", [room()] * num_before + [later] * (18 - num_before))
     placement = place(shared, picture, video)
-    assert (placement.finding, placement.box) == (Finding.BUMPED, IDENTITY)
+    assert (placement.finding, placement.box == IDENTITY) == (Finding.BUMPED, num_before > 9)
+    assert is_unmoved(shared.place(shared.drawn_on(WITH_ARENA, picture), video, 1.0, (None, num_before - 1)))
 
 
 @pytest.mark.parametrize(

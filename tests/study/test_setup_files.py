@@ -47,6 +47,7 @@ def test_the_video_is_seen_from_the_file(tmp_path):
         ("- name: arm # 2\n  @", "arm # 2"),
         ("- name: arm #b  # the left one\n  @", "arm #b"),
         ("- name: arm  # the left one\n  @", "arm"),
+        ("- name: arm  #left\n  @", "arm"),
         ("- name: 'arm'  #left\n  @", "arm"),
         ("- {name: arm #2, centre: [1, 2], radius: 3}  #left", "arm #2"),
     ],

@@ -103,7 +103,9 @@ export class Zones {
   }
 
   show({ zones, arena }, aspect, disabled) {
+    const isShifted = this.edited !== null && zones.length !== this.zones.length; // its index may be another's now
     this.zones = zones;
+    if (isShifted) this.close();
     this.arena = arena;
     this.aspect = aspect;
     const entry = (zone) => {

@@ -2,6 +2,7 @@
 
 import json
 from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
@@ -12,7 +13,7 @@ from typing import Any
 
 from retracker.media.files import sample_of
 from retracker.media.labels.formats.project import videos_of
-from retracker.study.setup.entries import ON_ENTRY, entries_of, setup_from
+from retracker.study.setup.entries import ON_ENTRY, setup_entries, setup_from
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
 from retracker.study.setup.placer import Placer
@@ -48,11 +49,16 @@ def migrated(project: Json) -> Json:
             setups[key], links[n] = own[n], SetupLink(key)
 
     first, *others = map(_video, videos, links, strict=True)
-    return first | {"others": others, "setups": {key: entries_of(setup) for key, setup in setups.items()}}
+    return first | {"others": others, "setups": {key: setup_entries(setup) for key, setup in setups.items()}}
 
 
-def with_background(key: str, setup: Setup, videos: list[tuple[Path, SetupLink]], placer: Placer) -> Setup:
+def with_background(
+    key: str, setup: Setup, videos: Iterable[tuple[Path, SetupLink]], placer: Placer
+) -> Setup:
     """Give a migrated setup the background of its video, or else of one in which it was found unmoved."""
+    if setup.background is not None or not setup.video_sample:
+        return setup
+    videos = list(videos)
     own = (path for path, _ in videos if path.is_file() and sample_of(path) == setup.video_sample)
     unmoved = (
         path for path, link in videos if link.key == key and link.found == Placement() and path.is_file()
@@ -100,7 +106,9 @@ def _cameras_of_copies(videos: list[Json], own: list[Setup]) -> list[Json | None
     copies = defaultdict(list)
     for n, (video, setup) in enumerate(zip(videos, own, strict=True)):
         if is_in_pixels(setup) and not _follows_point(video.get("measuring", {})):
-            copies[video["film"]["height"], video["film"]["width"], json.dumps(entries_of(setup))].append(n)
+            copies[video["film"]["height"], video["film"]["width"], json.dumps(setup_entries(setup))].append(
+                n
+            )
     cameras: list[Json | None] = [None] * len(videos)
     for (height, _, _), numbers in copies.items():
         camera = {
@@ -145,5 +153,5 @@ def _placement(camera: Json | None) -> Similarity:
 
 def _settings(setup: Setup) -> tuple:
     """All of a copy that placing has not changed."""
-    entries = entries_of(without(setup, IN_PIXELS))
+    entries = setup_entries(without(setup, IN_PIXELS))
     return [entries.get(name) for name in IN_MEASURING], [zone.name for zone in setup.zones]

@@ -36,7 +36,7 @@ from retracker.study.project.records import VideoRecord
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work, new_setup_key
 from retracker.study.project.stored_work import UNREADABLE, record_of_work, work_of
-from retracker.study.setup.entries import Entries, entries_of, setup_from
+from retracker.study.setup.entries import Entries, setup_entries, setup_from
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.setups import NO_SETUP, Setup, follows_point, is_shared
 
@@ -92,7 +92,7 @@ def write_project(
 def setups_json(setups: Mapping[str, Setup], records: Iterable[VideoRecord]) -> dict[str, Entries]:
     """Describe the setups that some videos are linked to."""
     keys = dict.fromkeys(record.link.key for record in records if record.link.key)
-    return {key: entries_of(setups.get(key, NO_SETUP)) for key in keys}
+    return {key: setup_entries(setups.get(key, NO_SETUP)) for key in keys}
 
 
 def _write_work(archive: zipfile.ZipFile, prefix: str, session: Session) -> VideoRecord:

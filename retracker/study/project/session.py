@@ -1,6 +1,6 @@
 """Sessions: one video each, with its frame cache, points and undo history."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import count, islice, pairwise, zip_longest
@@ -24,6 +24,7 @@ from retracker.study.project.point_names import individuals_and_parts, meaning_o
 from retracker.study.project.points import Anchor, Kind, Point, Segment
 from retracker.study.project.records import Chosen, VideoRecord
 from retracker.study.setup.links import SetupLink
+from retracker.study.setup.placements import Placement
 from retracker.study.setup.setups import NO_SETUP, OF_ITS_VIDEO, Setup, placed_setup, taking, without
 from retracker.tracking.queries import grid_points
 
@@ -380,7 +381,8 @@ class Session:
         clip = self.clip
         placement = self.link.placement(self.work.measuring.applied_to(self.setup), clip.size[0])
         placed = placed_setup(self.setup, placement, float(clip.pixel_aspect))
-        return without(placed, OF_ITS_VIDEO), SetupLink(new_setup_key())
+        doubt = None if self.link.holds(self.setup) else Placement(finding=placement.finding)  # it stays
+        return without(placed, OF_ITS_VIDEO), SetupLink(new_setup_key(), doubt)
 
     def revert(self, direction: str) -> None:
         """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
@@ -394,10 +396,10 @@ class Session:
         points = {key: point.with_track_of(self.points.get(key)) for key, point in work.points.items()}
         self._change_to(replace(work, points=points))
 
-    def forget_setup(self, key: str) -> None:
-        """Let no undo take back what another video has made of a setup, nor be left without effect."""
+    def forget_setups(self, keys: Collection[str]) -> None:
+        """Let no undo take back what other videos have made of some setups, nor be left without effect."""
         for direction, steps in self.history.items():
-            steps = [Step(step.work, {}) if key in step.setups else step for step in steps]
+            steps = [Step(step.work, {}) if step.setups.keys() & keys else step for step in steps]
             pairs = pairwise([*steps, Step(self.work, {})])
             self.history[direction] = [
                 one for one, later in pairs if one.setups or not one.work.is_as(later.work)

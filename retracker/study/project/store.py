@@ -68,7 +68,7 @@ class Store:
             is_other = link.key != present.link.key
             session.rewrite(lambda work: replace(work, link=link) if is_other or work is present else work)
             if is_other:
-                session.forget_setup(present.link.key)
+                session.forget_setups(list(session.setups))
 
     def take(self, session: Session, video: Project) -> None:
         """Give an unused session what a study's project says of its video, without loading it."""

@@ -20,10 +20,12 @@ NUM_HEIGHTS = 16  # that are tried; one of them suits the usual shapes, such as 
 JPEG_QUALITY = 85  # its artefacts are finer than the blur through which edges are seen
 
 Image = UInt8[np.ndarray, "H W 3"]  # RGB, with square pixels
+Part = tuple[int | None, int | None]  # the first and the last frame, where they are chosen
+WHOLE: Part = None, None
 
 
-def sampled_frames(video: Path) -> list[Image]:
-    """Read frames from all over a video, in a background's size. Raises ValueError or OSError."""
+def sampled_frames(video: Path, part: Part = WHOLE) -> list[Image]:
+    """Read frames from all over a part of a video, in a background's size. Raises ValueError or OSError."""
     info = probe(video)
     shape = float(info.width * info.pixel_aspect / info.height)
 
@@ -32,9 +34,10 @@ def sampled_frames(video: Path) -> list[Image]:
     height = min(range(usual, usual + NUM_HEIGHTS), key=lambda rows: abs(remainder(rows * shape, 1)))
     size = height, round(height * shape)
 
-    frames = [_resized(frame, size) for frame in key_frames(video, MOMENTS)]
+    frames = [_resized(frame, size) for frame in key_frames(video, MOMENTS)] if part == WHOLE else []
     if len(frames) < MIN_KEY_FRAMES:  # the video is short, or its format cannot seek
-        numbers = (MOMENTS * count_frames(video)).astype(int).tolist()
+        start, stop = part[0] or 0, count_frames(video) if part[1] is None else part[1] + 1
+        numbers = (start + MOMENTS * (stop - start)).astype(int).tolist()
         frames = [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
     return frames
 

@@ -15,25 +15,27 @@ BUMP_SHARE = 0.75  # of the edges that a video's frames usually have in common; 
 MIN_BUMP_PX = 4.0  # of a background; less is a tremor
 
 
-def steady_beginning(frames: Sequence[Image], propose: Proposer) -> tuple[int, bool]:
-    """Count the frames before the camera or the box moves, and tell whether that is a bump.
+def steady_frames(frames: Sequence[Image], propose: Proposer) -> tuple[Sequence[Image], bool]:
+    """Select the frames on the longer side of a bump of the camera or the box, and tell whether there is one.
 
-    A camera that is carried moves in most frames, which is no bump; the median of these would be a smear.
+    A camera that is carried moves in most frames, which is no bump. Its first frame stands for it, since a
+    median would be a smear.
     """
     if not (pairs := list(pairwise(map(Scene, frames)))):
-        return len(frames), False
+        return frames, False
     shares = np.array([_shares_in_common(*pair) for pair in pairs])
     usual = np.median(shares, axis=0)
     kept = (shares / usual).min(1)
     if usual[0] > MIN_FOUND and kept.min() > BUMP_SHARE:
-        return len(frames), False
+        return frames, False
 
     is_fixed = 2 * sum(Comparison(*pair).unmoved() is not None for pair in pairs) > len(pairs)
     if not is_fixed:
-        return (1 if _has_moved(*pairs[0], propose) else len(frames)), False
+        return (frames[:1] if _has_moved(*pairs[0], propose) else frames), False
     last = int(kept.argmin())
-    is_bumped = kept[last] <= BUMP_SHARE and _has_moved(*pairs[last], propose)
-    return (last + 1, True) if is_bumped else (len(frames), False)
+    if kept[last] > BUMP_SHARE or not _has_moved(*pairs[last], propose):
+        return frames, False
+    return max(frames[: last + 1], frames[last + 1 :], key=len), True
 
 
 def _has_moved(first: Scene, second: Scene, propose: Proposer) -> bool:

@@ -115,10 +115,9 @@ class Comparison:
     def _by_walls(self, fits: list[Fit]) -> Placement:
         walls = max(map(self._wall_share, fits))
         of_box = [fit for fit in fits if self._wall_share(fit) >= max(SURE * walls, MOST_WALLS)]
-        box = max(of_box, key=lambda fit: self._votes(fit.is_borne_out), default=None)
-        still = next((fit for fit in of_box if fit.motion in self._still), None)
-        if still is not None and box is not None and not self._outweighs(box, still):
-            return Placement.of(still.motion)
+        box = self._best(of_box)
+        if box is not None and box.motion in self._still:
+            return Placement.of(box.motion)
 
         is_around = self._beyond_walls > RIM_PX
         camera = max(fits, key=lambda fit: self._votes(fit.is_borne_out & is_around))
@@ -137,6 +136,16 @@ class Comparison:
         if self._is_trusted(box) and (has_marks or _is_same_size(box.motion, self._still[0])):
             return Placement.of(box.motion, Finding.MOVED)
         return Placement.of(self._still[0], Finding.LOST)
+
+    def _best(self, fits: list[Fit]) -> Fit | None:
+        """Choose the fit with most edges. One that is still, or turns little, wins unless outweighed."""
+        ranked = sorted(fits, key=lambda fit: -self._votes(fit.is_borne_out))
+        rivals = [fit for fit in ranked if not self._outweighs(ranked[0], fit)]
+        return min(
+            rivals,
+            key=lambda fit: (fit.motion not in self._still, abs(fit.motion.turn_deg) > MAX_TURN_DEG),
+            default=None,
+        )
 
     def _fit(self, motion: Similarity, second: Scene | None = None) -> Fit:
         """Refine a motion. It becomes a still one if the edges cannot tell it from that."""
@@ -161,9 +170,19 @@ class Comparison:
         return any(self._share(fit) > MIN_FOUND and self._outweighs(fit, plain) for fit in flipped)
 
     def _outweighs(self, fit: Fit, other: Fit, among: np.ndarray | bool = True) -> bool:
-        """Compare the edges that speak for only one of two fits."""
-        only_own = self._votes(fit.is_borne_out & ~other.is_borne_out & among)
-        return only_own > MIN_MOVING + 2 * self._votes(other.is_borne_out & ~fit.is_borne_out & among)
+        """Compare the edges that speak for only one of two fits.
+
+        Those that lie close together are of an animal or an object, which may well be in the opposite corner.
+        """
+        is_own = fit.is_borne_out & ~other.is_borne_out & among
+        if self._votes(is_own) <= MIN_MOVING + 2 * self._votes(
+            other.is_borne_out & ~fit.is_borne_out & among
+        ):
+            return False
+        places = self._edges.start[is_own]
+        return bool(
+            np.median(abs(places - complex(np.median(places.real), np.median(places.imag)))) > MIN_BOX_PX
+        )
 
     def _votes(self, chosen: Bool[np.ndarray, " N"]) -> float:
         return float(self._edges.weight[chosen].sum())

@@ -20,7 +20,8 @@ CLEAR_GRADIENT = 4.0  # noise shifts fainter edges, so they count for less
 CELL_PX = 20  # one point in each, so that a busy patch, such as a time stamp, has no more votes than its area
 ALONG_LINE = np.arange(-16, 17, 4)  # where a line must go on; the grains of bedding are shorter
 MIN_LINE_GRADIENT = 0.3  # there, as a share of the steepest
-PATCH = (np.arange(-8, 9, 2)[:, None] + 1j * np.arange(-8, 9, 2)).ravel()  # around a point
+SIDE = 9  # samples, of the patch around a point
+PATCH = (np.linspace(-8, 8, SIDE)[:, None] + 1j * np.linspace(-8, 8, SIDE)).ravel()
 AROUND = 4 * PATCH  # the texture beside a line
 MIN_LINE_CONTRAST = 2.5  # against the usual gradient of that, which chance rows of grains do not reach
 ACROSS = np.arange(-3, 4)  # shifts of a patch that are tried
@@ -87,8 +88,20 @@ class Scene:
         return Edges(start=start, gradient=gradient[:, 0], is_line=is_line, end=np.full_like(start, np.nan))
 
     @cached_property
-    def _patches(self) -> Complex[np.ndarray, "N P"]:
-        return self.gradients_at(self.edges.start[:, None] + PATCH)
+    def _patch_places(self) -> Complex[np.ndarray, "N P"]:
+        """Each patch is turned to its edge, and that of a line reaches farther along it."""
+        along = np.where(self.edges.is_line[:, None], 2, 1) * PATCH.imag
+        return self.edges.start[:, None] + self.edges.normal[:, None] * (PATCH.real + 1j * along)
+
+    @cached_property
+    def _patches(self) -> Complex[np.ndarray, "2 N P"]:
+        """Each as it is and, for a line, without what differs along it, as fresh bedding does."""
+        patches = self.gradients_at(self._patch_places)
+        profiles = (
+            rearrange(patches, "n (across along) -> n across along", along=SIDE).mean(-1).repeat(SIDE, 1)
+        )
+        both = np.stack([patches, np.where(self.edges.is_line[:, None], profiles, patches)])
+        return both / np.linalg.norm(both, axis=-1, keepdims=True)
 
     def gradients_at(self, places: Complex[np.ndarray, "N P"]) -> Complex[np.ndarray, "N P"]:
         """Interpolate the gradients, which are 0 outside the image."""
@@ -110,10 +123,9 @@ class Scene:
 
     def _correlation(self, other: Scene, motion: Similarity, shift_px: int) -> Float[np.ndarray, " N"]:
         """Compare the patch around each edge with its place in another scene, or with one beside that."""
-        centres = self.edges.start + shift_px * self.edges.normal
-        theirs = other.gradients_at(motion(centres[:, None] + PATCH)) / motion.factor
-        lengths = np.linalg.norm(self._patches, axis=1) * np.linalg.norm(theirs, axis=1)
-        return np.vecdot(self._patches, theirs).real / lengths.clip(min=1e-6)
+        places = self._patch_places + shift_px * self.edges.normal[:, None]
+        theirs = other.gradients_at(motion(places)) / motion.factor
+        return np.vecdot(self._patches, theirs).real.max(0) / np.linalg.norm(theirs, axis=1).clip(min=1e-6)
 
     def aligned(self, other: Scene, motion: Similarity) -> Edges:
         """Find the edges in another scene, to a fraction of a pixel, if they are near where a motion says."""

@@ -37,7 +37,7 @@ def setup_from(entries: object) -> Setup:
     return Setup(**{key: _read(fields, key, ENTRIES[key].read) for key in fields})
 
 
-def entries_of(setup: Setup) -> Entries:
+def setup_entries(setup: Setup) -> Entries:
     """Describe the fields that a setup states."""
     values = {key: getattr(setup, key) for key in ENTRIES}
     return {key: ENTRIES[key].write(own) for key, own in values.items() if own != getattr(NO_SETUP, key)}

@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from retracker.study.setup.placements import Finding, Placement
+from retracker.study.setup.backgrounds import Part
+from retracker.study.setup.placements import UNPLACED, Finding, Placement
 from retracker.study.setup.placer import Placer, basis_of
 from retracker.study.setup.setups import (
     Setup,
@@ -13,6 +14,7 @@ from retracker.study.setup.setups import (
     holds,
     is_in_pixels,
     is_matched,
+    is_shared,
     placed_setup,
     with_pixel_aspect,
 )
@@ -67,12 +69,16 @@ class SetupLink:
             return "" if self.found.box.zoom == 1 else RESIZED
         return self.found.finding
 
-    def is_due(self, setup: Setup) -> bool:
-        """Tell whether it can be placed, and has not been since its shapes were last changed."""
-        is_comparable = setup.background is not None or setup.video_height is None
-        is_current = self.found is not None and self.found.basis == basis_of(setup)
-        return is_matched(setup) and is_comparable and self.repair is None and not is_current
+    def is_due(self, setup: Setup, part: Part) -> bool:
+        """Tell whether it can be placed, and has not been since its shapes or its frames have changed."""
+        if not is_matched(setup) or self.repair is not None:
+            return False
+        if setup.background is None and (is_shared(setup) or (self.found and self.found.finding in UNPLACED)):
+            return False  # an older project's, or a video's own copy of one that could not be placed
+        return self.found is None or self.found.basis != basis_of(setup, part)
 
-    def placed(self, setup: Setup, video: Path, pixel_aspect: float, placer: Placer) -> SetupLink:
+    def placed(self, setup: Setup, video: Path, pixel_aspect: float, part: Part, placer: Placer) -> SetupLink:
         """Raises ValueError or OSError if the video is needed, and cannot be read."""
-        return replace(self, found=placer.place(setup, video, pixel_aspect)) if self.is_due(setup) else self
+        if not self.is_due(setup, part):
+            return self
+        return replace(self, found=placer.place(setup, video, pixel_aspect, part))

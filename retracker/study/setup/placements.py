@@ -64,10 +64,13 @@ class Finding(StrEnum):
     UNMOVED = "unmoved"  # nothing speaks of a move, although its frames may have another size
     MOVED = "moved"  # the camera has
     BOX_MOVED = "box_moved"  # within its surroundings
-    BUMPED = "bumped"  # in the middle of the video; the placement is that of its beginning
+    BUMPED = "bumped"  # in the middle of the video; the placement is that of its longer part
     OTHER_BOX = "other_box"  # the box has another size, and its surroundings do not explain that
     MIRRORED = "mirrored"
     LOST = "lost"  # it has changed, and no fit is borne out
+
+
+UNPLACED = Finding.OTHER_BOX, Finding.MIRRORED, Finding.LOST
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,7 +80,9 @@ class Placement:
     camera: Similarity = IDENTITY  # which the scale follows
     box: Similarity = IDENTITY  # which the arena, the zones and the axes follow
     finding: Finding = Finding.UNMOVED
-    basis: str = ""  # a hash of what it was found from: the setup's background and its shapes
+    basis: str = (
+        ""  # a hash of what it was found from: the setup's background and shapes, and the chosen frames
+    )
 
     @staticmethod
     def of(similarity: Similarity, finding: Finding = Finding.UNMOVED) -> Placement:

@@ -18,8 +18,8 @@ from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
 from retracker.media.files import existing_file, sample_of, write_text
 from retracker.media.video import probe
-from retracker.study.setup.backgrounds import background_of, decoded, sampled_frames
-from retracker.study.setup.bumps import steady_beginning
+from retracker.study.setup.backgrounds import WHOLE, Part, background_of, decoded, sampled_frames
+from retracker.study.setup.bumps import steady_frames
 from retracker.study.setup.comparison import NOTHING_DRAWN, Comparison, Layout
 from retracker.study.setup.edges import Scene
 from retracker.study.setup.motions import proposed_motions
@@ -30,15 +30,16 @@ from retracker.study.setup.zones import Circle
 METHOD = 3  # raise it when backgrounds are made or compared in another way
 KEPT_BACKGROUNDS = 16  # in memory
 MAX_COMPARED = 9  # videos of a study, among which the most usual one is looked for
+SAME_SHAPE = 0.01  # radians between two frames' diagonals; a smaller copy's sides are rounded
 DAMAGED = (OSError, ValueError, LookupError, TypeError)  # what reading a cached file may raise
 
 
 class View(NamedTuple):
-    """What a video shows at its beginning."""
+    """What a video shows most of the time."""
 
     background: bytes
     height: int  # of its frames
-    is_bumped: bool  # it shows something else later
+    is_bumped: bool  # in its middle
 
 
 class Placer:
@@ -53,30 +54,35 @@ class Placer:
         self._folder = folder
         self._lock = RLock()  # one video at a time, so that none is matched twice
         self._pairs: dict[str, dict[str, Any]] = {}
-        self._view = lru_cache(KEPT_BACKGROUNDS)(self._read_view)
+        self._kept_view = lru_cache(KEPT_BACKGROUNDS)(self._read_view)
 
-    def drawn_on(self, setup: Setup, video: Path) -> Setup:
-        """Note that a setup is in the pixels of this video, after which it no longer needs the file."""
+    def view(self, video: Path, part: Part = WHOLE) -> View:
+        """The frames that the user has chosen are looked at by themselves only if they may avoid a bump."""
         sample = sample_of(existing_file(video))
         with self._lock:
-            view = self._view(video, sample)
-        return replace(setup, video_sample=sample, video_height=view.height, background=view.background)
+            whole = self._kept_view(video, sample, WHOLE)
+            return self._kept_view(video, sample, tuple(part)) if whole.is_bumped else whole
 
-    def place(self, setup: Setup, video: Path, pixel_aspect: float) -> Placement:
+    def drawn_on(self, setup: Setup, video: Path, part: Part = WHOLE) -> Setup:
+        """Note that a setup is in the pixels of this video, after which it no longer needs the file."""
+        view = self.view(video, part)
+        return replace(
+            setup, video_sample=sample_of(video), video_height=view.height, background=view.background
+        )
+
+    def place(self, setup: Setup, video: Path, pixel_aspect: float, part: Part = WHOLE) -> Placement:
         """Place a setup that has a background. One without is of this video, which may have been bumped."""
-        sample, basis = sample_of(existing_file(video)), basis_of(setup)
-        name = f"{_hash(setup.background or b'')}-{sample[:24]}"
+        name = f"{_hash(setup.background or b'')}-{sample_of(existing_file(video))[:24]}"
+        basis = basis_of(setup, part)
         with self._lock:
             pair = self._pairs.setdefault(name, self._pairs.get(name) or self._recall(name))
             with suppress(*DAMAGED):
                 if (known := Placement.from_json(pair["placement"])).basis == basis:
                     return known
-            view = self._view(video, sample)
-            placement = self._compare(setup, view, pixel_aspect, pair)
-            is_bumped = view.is_bumped and holds(setup, placement.finding)
-            placement = replace(
-                placement, basis=basis, finding=Finding.BUMPED if is_bumped else placement.finding
-            )
+            view = self.view(video, part)
+            placement = replace(self._compare(setup, view, pixel_aspect, pair), basis=basis)
+            if view.is_bumped and holds(setup, placement.finding):
+                placement = replace(placement, finding=Finding.BUMPED)
             pair["placement"] = placement.to_json()
             self._remember(name, pair)
         return placement
@@ -116,16 +122,18 @@ class Placer:
     def _compare(self, setup: Setup, view: View, pixel_aspect: float, pair: dict[str, Any]) -> Placement:
         """Compare two backgrounds, but take and give the pixels of their videos."""
         height = setup.video_height or view.height
-        still = [Similarity(view.height / height), IDENTITY]  # a smaller copy, or one that is cropped
+        resized = Similarity(view.height / height)
         if setup.background in (None, view.background):
-            return Placement.of(still[0])
+            return Placement.of(resized)
         first, second = Scene(decoded(setup.background or b"")), Scene(decoded(view.background))
+        is_copy = abs(np.angle(first.extent / second.extent)) < SAME_SHAPE  # else it may be cropped
+        still = [resized, IDENTITY] if is_copy else [IDENTITY, resized]
         to_first = Similarity(first.extent.imag / height)
         to_second = Similarity(second.extent.imag / view.height)
         exact = {to_second.after(one).after(to_first.inverse()): one for one in still}
 
         def propose(first: Scene, other: Scene) -> list[Similarity]:
-            key = "motions" if other is second else "mirrored_motions"
+            key = f"{'motions' if other is second else 'mirrored motions'} {_hash(view.background)}"
             with suppress(*DAMAGED):
                 return list(map(Similarity.from_json, pair[key]))
             motions = self._propose(first, other)
@@ -140,15 +148,16 @@ class Placer:
         )
         return replace(found, camera=in_videos(found.camera), box=in_videos(found.box))
 
-    def _read_view(self, video: Path, sample: str) -> View:
+    def _read_view(self, video: Path, sample: str, part: Part) -> View:
+        name = sample[:24] if part == WHOLE else f"{sample[:24]}-{part[0]}-{part[1]}"
         with suppress(*DAMAGED):
-            known = self._recall(sample[:24])
+            known = self._recall(name)
             decoded(background := b64decode(known["background"]))
             return View(background, int(known["height"]), known["is_bumped"] is True)
-        frames = sampled_frames(video)
-        num_steady, is_bumped = steady_beginning(frames, self._propose)
-        view = View(background_of(frames[:num_steady]), probe(video).height, is_bumped)
-        self._remember(sample[:24], view._asdict() | {"background": b64encode(view.background).decode()})
+        frames = sampled_frames(video, part)
+        steady, is_bumped = steady_frames(frames, self._propose)
+        view = View(background_of(steady), probe(video).height, is_bumped)
+        self._remember(name, view._asdict() | {"background": b64encode(view.background).decode()})
         return view
 
     def _propose(self, first: Scene, second: Scene) -> list[Similarity]:
@@ -174,13 +183,11 @@ class Placer:
                 write_text(self._folder / f"{name}-{METHOD}.json", json.dumps(entries))
 
 
-def basis_of(setup: Setup) -> str:
-    """Hash all of a setup that its placement depends on."""
-    if setup.background is None:
-        return str(METHOD)
+def basis_of(setup: Setup, part: Part) -> str:
+    """Hash all that a placement depends on besides its video."""
     outlines = [shape.outline for shape in shapes_of(setup)]
-    drawn = METHOD, setup.video_height, setup.arena is None, outlines
-    return _hash(repr(drawn).encode() + setup.background)
+    drawn = setup.background and (setup.video_height, setup.arena is None, outlines)
+    return _hash(repr((METHOD, *part, drawn)).encode() + (setup.background or b""))
 
 
 def _layout(setup: Setup, pixel_aspect: float, to_background: Similarity) -> Layout:

@@ -13,7 +13,7 @@ import yaml
 
 from retracker.media.files import folded, sample_of, seen_from, write_text
 from retracker.media.text_tables import open_text
-from retracker.study.setup.entries import entries_of, number_from, plain_key, setup_from
+from retracker.study.setup.entries import number_from, plain_key, setup_entries, setup_from
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setups import OF_ITS_VIDEO, Setup
 
@@ -23,9 +23,8 @@ SAMPLE_DIGITS = 16
 HEADING = "# A setup for retracker measure --setup. Positions are [x, y] in pixels of the video.\n"
 ON_VIDEO = "# The rest describes that video, so that it is not needed. Delete it if you name another one.\n"
 NAME_LINE = re.compile(r"\b(?:name|video) *:[ \t]+(?![ \t\"'])[^}\n]*", re.IGNORECASE)
-NUMBER_SIGN = re.compile(
-    r"#(?=[^\s#]| *\d+[ \t]*(?:,|\.\w+|$))"
-)  # as in "arm #2", but not "arm # the left one"
+# As in "arm #2", but not in "arm # the left one", "arm  #left" or "day1.mp4 #first".
+NUMBER_SIGN = re.compile(r"(?<!\w  )(?<!\.\w{3} )(?<!   )#(?=[^\s#]| *\d+[ \t]*(?:,|\.\w+|$))")
 STAND_IN = "\ue000"  # for such a sign, while YAML would take it for the beginning of a comment
 
 
@@ -67,7 +66,7 @@ def save_setup(setup: Setup, path: str | PathLike) -> None:
 
 def setup_text(setup: Setup) -> str:
     setup = replace(setup, video_sample=setup.video_sample and setup.video_sample[:SAMPLE_DIGITS])
-    entries = _plain({"version": VERSION} | entries_of(setup))
+    entries = _plain({"version": VERSION} | setup_entries(setup))
     entries.get("arena", {}).pop("name", None)
     of_video = {key: entries.pop(key) for key in OF_ITS_VIDEO[2:] if key in entries}
     return HEADING + _dumped(entries) + (ON_VIDEO + _dumped(of_video) if of_video else "")

@@ -7,7 +7,7 @@ from os import PathLike
 
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, Scale, checked_smoothing
-from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
+from retracker.study.setup.placements import IDENTITY, UNPLACED, Finding, Placement, Similarity
 from retracker.study.setup.rules import Rest, Trial, checked_confidence
 from retracker.study.setup.zones import Zone, checked_zones
 
@@ -164,7 +164,7 @@ def holds(setup: Setup, finding: Finding) -> bool:
     """Tell whether a setup's numbers can be trusted in a video. A bump leaves the size of a pixel alone."""
     if finding is Finding.BUMPED:
         return not (shapes_of(setup) or setup.axes)
-    return finding in (Finding.UNMOVED, Finding.MOVED, Finding.BOX_MOVED) or not is_in_pixels(setup)
+    return finding not in UNPLACED or not is_in_pixels(setup)
 
 
 def by_size(setup: Setup, height: int | None) -> Placement:

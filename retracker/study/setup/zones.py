@@ -128,6 +128,8 @@ def shares_in_frame(
 
 
 def _share_in_frame(zone: Zone, size: tuple[float, float], pixel_aspect: float) -> float:
+    if all(0 <= x <= size[1] and 0 <= y <= size[0] for x, y in zone.outline):
+        return 1.0
     outline = np.array(zone.outline) * (pixel_aspect, 1)
     x, y = np.linspace(outline.min(0), outline.max(0), NUM_SAMPLES).T
     places = (x + 1j * y[:, None]).ravel()

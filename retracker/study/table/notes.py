@@ -29,9 +29,14 @@ ON_PLACING = {
     WAITING: "The setup could not be placed in {}: that needs the video, and the one of the setup.",
     REPAIRED: "The setup was moved or confirmed by hand in {}.",
 }
-WITHHELD = (
-    "The numbers that depend on the setup are left empty in {}. Look at the video, and confirm or move "
-    "the setup in the app, or give --confirm-setup if it is right as it stands."
+WITHHELD = "The numbers that depend on the setup are left empty in {}. Look at the video, and "
+REMEDIES = (  # for the app's setup, and for a stated one, which the app does not know
+    "confirm or move the setup in the app, or give --confirm-setup.",
+    "give --confirm-setup if the setup is right there.",
+)
+DRAWN_ON_BUMP = (
+    "The setup's own video is bumped, and the setup is taken to be right in its longer part. If it is "
+    "not, name another video."
 )
 ASSUMED = (
     "The setup names no video, so it is taken to be of {}. If it was made in another one, name that as video "
@@ -58,7 +63,8 @@ class Oddities(NamedTuple):
 
 def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps: list[int]) -> Oddities:
     setup = placed.setup
-    sentences = [ON_PLACING[state] for state in placed.states] + ([] if placed.holds else [WITHHELD])
+    sentences = [ON_PLACING[state] for state in placed.states]
+    sentences += [] if placed.holds else [WITHHELD + REMEDIES[placed.doubted[1]]]
     sentences += _on_zones(placed, recording)
     if recording.still_parts:
         parts = _as_text(recording.still_parts)
@@ -144,7 +150,7 @@ class Notes:
         if len(self._by_parts) > 1:
             parts = listed(f"{part} in {_counted(names)}" for part, names in self._by_parts.items())
             notes.append(f"The rows differ in what is measured: {parts}. Choose a part to compare them.")
-        notes += self._on_stated(setups)
+        notes += self._on_stated(setups) + [DRAWN_ON_BUMP] * setups.is_drawn_on_bump
         if len(self._setups) > 1:
             each = listed(
                 f"setup {n}{self._lacks(setup)} for {_counted(self._by_setup[original])}"

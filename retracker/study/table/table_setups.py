@@ -10,6 +10,7 @@ from retracker.media.files import folded
 from retracker.media.folders import is_video
 from retracker.media.video import probe
 from retracker.study.project.migrations import with_background
+from retracker.study.project.records import Chosen
 from retracker.study.results.following import known_video
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.setup.links import SetupLink
@@ -38,8 +39,12 @@ class PlacedSetup(NamedTuple):
     states: tuple[
         str, ...
     ] = ()  # of the links of the app's setup and the stated one, as far as they say anything
-    holds: bool = True
+    doubted: tuple[bool, bool] = (False, False)  # whether the app's setup, and the stated one, do not hold
     drawn_height: int | None = None  # of the frames in which its zones were drawn
+
+    @property
+    def holds(self) -> bool:
+        return not any(self.doubted)
 
 
 class Frames(NamedTuple):
@@ -48,6 +53,7 @@ class Frames(NamedTuple):
     file: Path | None = None
     height: int | None = None
     pixel_aspect: float = 1.0
+    chosen: Chosen = Chosen()
 
 
 class TableSetups:
@@ -65,6 +71,7 @@ class TableSetups:
         self._confirmed = _confirmed_names(confirmed, [video.name for video in self._videos])
         self._completed: dict[str, Setup] = {}
         self.assumed_video = ""  # the name of the one that a stated setup is taken to be of, if it names none
+        self.is_drawn_on_bump = False  # the video that it names is bumped
         self.are_unrelated = False  # no video looks like most others
         self.stated = self._with_background(stated) if is_matched(stated) else stated
 
@@ -73,9 +80,9 @@ class TableSetups:
             return stated
         files = [(video, file) for video in self._videos if (file := _file_of(video))]
         if stated.video is not None:
-            return self._placer.drawn_on(
-                stated, video_of(stated, [(video.name, file) for video, file in files])
-            )
+            own = video_of(stated, [(video.name, file) for video, file in files])
+            self.is_drawn_on_bump = self._placer.view(own).is_bumped
+            return self._placer.drawn_on(stated, own)
         names = {file: video.name for video, file in files if video.result}
         if not names or (usual := self._placer.most_usual(list(names))) is None:
             self.are_unrelated = len(names) > 1
@@ -86,6 +93,7 @@ class TableSetups:
     def of(self, video: StudyVideo | None) -> PlacedSetup:
         """None stands for tracks that are in memory. Raises ValueError or OSError."""
         frames = _frames_of(video) if video else Frames()
+        frames = frames._replace(chosen=video.record.chosen) if video and video.record else frames
         is_confirmed = video is not None and video.name in self._confirmed
         stated = without(self.stated, OF_ITS_VIDEO)
         stored, link = self._stored(video)
@@ -100,25 +108,23 @@ class TableSetups:
             placed_setup(stated, own.placement(self.stated, frames.height), frames.pixel_aspect),
         )
         states = link.state(left), own.state(self.stated)
-        holds = link.holds(left) and own.holds(self.stated)
+        doubted = not link.holds(left), not own.holds(self.stated)
         height = (self.stated if stated.zones else stored).video_height
-        return PlacedSetup(setup, original, tuple(filter(None, dict.fromkeys(states))), holds, height)
+        return PlacedSetup(setup, original, tuple(filter(None, dict.fromkeys(states))), doubted, height)
 
     def _stored(self, video: StudyVideo | None) -> tuple[Setup, SetupLink]:
         if video is None or (record := video.record) is None:
             return NO_SETUP, SetupLink()
-        key, setup = record.link.key, video.setup
-        if setup.video_sample and setup.background is None:
-            if key not in self._completed:
-                links = [(one.path, one.record.link) for one in self._videos if one.record]
-                self._completed[key] = with_background(key, setup, links, self._placer)
-            setup = self._completed[key]
+        key = record.link.key
+        if key not in self._completed:
+            links = ((one.path, one.record.link) for one in self._videos if one.record)
+            self._completed[key] = with_background(key, video.setup, links, self._placer)
         names = {point["id"]: point["name"] for point in record.points}
-        return record.measuring.applied_to(setup, names), record.link
+        return record.measuring.applied_to(self._completed[key], names), record.link
 
     def _placed(self, link: SetupLink, setup: Setup, frames: Frames, *, is_confirmed: bool) -> SetupLink:
         if frames.file is not None:
-            link = link.placed(setup, frames.file, frames.pixel_aspect, self._placer)
+            link = link.placed(setup, frames.file, frames.pixel_aspect, frames.chosen, self._placer)
         return replace(link, repair=link.found) if is_confirmed and not link.holds(setup) else link
 
 
