@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from secrets import token_hex
 
-from retracker.demo.downloads import FORMATS, UNPLACED, is_placed, unit_of
+from retracker.demo.downloads import FORMATS, IN_PIXELS_ONLY, is_placed, unit_of
 from retracker.demo.uploads import file_stem
 from retracker.demo.workspace import Workspace
 from retracker.media.track_files import distinct
@@ -59,7 +59,7 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
 
 def _remarks_on_file(session: Session, kind: str) -> list[str]:
     is_cut = len(session.work.span) < session.clip.num_frames
-    return [EXCERPT] * is_cut + [UNPLACED] * (kind == "csv" and not is_placed(session))
+    return [EXCERPT] * is_cut + [IN_PIXELS_ONLY] * (kind == "csv" and not is_placed(session))
 
 
 def _remark_on(workspace: Workspace, session: Session) -> str:

@@ -1,6 +1,8 @@
 """The requests that change a video's setup, share it, place it, save it and open it."""
 
+import asyncio
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -37,30 +39,32 @@ class CameraRoutes:
     def __init__(self, sessions: Sessions, cameras: Cameras) -> None:
         self._sessions = sessions
         self._cameras = cameras
+        # An edit may wait for placing, and must not be overtaken: the next one could reach another camera.
+        self._turn = asyncio.Lock()
         video = "/api/sessions/{session}"
         self.routes = [
             Route(f"{video}/measuring", self.change, methods=["PUT"]),
             Route(f"{video}/ruler", self.set_scale, methods=["PUT"]),
             Route(f"{video}/camera", self.share, methods=["POST"]),
-            Route(f"{video}/camera", self.detach, methods=["DELETE"]),
+            Route(f"{video}/camera", partial(self.edit_placed, detach), methods=["DELETE"]),
             Route(f"{video}/camera/place", self.place, methods=["POST"]),
             Route(f"{video}/camera/placing", self.set_placing, methods=["PUT"]),
             Route(f"{video}/camera/drag", self.drag, methods=["POST"]),
-            Route(f"{video}/camera/confirm", self.confirm, methods=["POST"]),
+            Route(f"{video}/camera/confirm", partial(self.edit_placed, confirm), methods=["POST"]),
             Route(f"{video}/camera/file", self.download),
             Route(f"{video}/camera/file", self.upload, methods=["PUT"]),
         ]
 
     async def change(self, request: Request) -> Response:
         """Change those of the setup's entries, the angles and the distances that the request names."""
-        return await run_in_threadpool(self._change, self._session(request), await json_body(request))
+        return await self._in_turn(self._change, self._session(request), await json_body(request))
 
     async def set_scale(self, request: Request) -> Response:
         """Without ``ends``, measure in pixels."""
         session, body = self._session(request), await json_body(request)
         for end in positions(body["ends"]) if "ends" in body else ():
             session.clip.anchor(0, *end)  # it must lie in the frame
-        return await run_in_threadpool(self._change, session, {"scale": body if "ends" in body else None})
+        return await self._in_turn(self._change, session, {"scale": body if "ends" in body else None})
 
     def _change(self, session: Session, body: Json) -> Response:
         return self._edit(session, self._cameras.change(session, body))
@@ -86,26 +90,26 @@ class CameraRoutes:
             }
             return counts | {"names": listed(one.video.name for one in new), "settings": settings}
 
-        return JSONResponse(await run_in_threadpool(shared))
+        return JSONResponse(await self._in_turn(shared))
 
-    def detach(self, request: Request) -> Response:
+    async def edit_placed(self, edit: Callable[[Session], None], request: Request) -> Response:
+        """Make an edit that takes the setup where it lies."""
         session = self._session(request)
-        self._cameras.place(session)
-        return apply(session, lambda: detach(session))
+
+        def edited() -> Response:
+            self._cameras.place(session)
+            return apply(session, lambda: edit(session))
+
+        return await self._in_turn(edited)
 
     def place(self, request: Request) -> Response:
         self._cameras.place(self._session(request))
         return JSONResponse({})
 
-    def confirm(self, request: Request) -> Response:
-        session = self._session(request)
-        self._cameras.place(session)
-        return apply(session, lambda: confirm(session))
-
     async def set_placing(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
         choices = {"is_on": body.get("on") is True, "from_here": body.get("from_here") is True}
-        await run_in_threadpool(self._cameras.set_following, session, **choices)
+        await self._in_turn(partial(self._cameras.set_following, session, **choices))
         return JSONResponse({})
 
     async def drag(self, request: Request) -> Response:
@@ -113,7 +117,7 @@ class CameraRoutes:
         session, numbers = self._session(request), (await json_body(request)).get("step")
         try:
             step = None if numbers is None else Similarity.from_json(numbers)
-            return await run_in_threadpool(apply, session, lambda: drag(session, step))
+            return await self._in_turn(apply, session, lambda: drag(session, step))
         except UserError:
             raise
         except (ValueError, TypeError, OverflowError) as error:
@@ -136,7 +140,7 @@ class CameraRoutes:
             path, name = await receive(request, Path(folder, "upload"), MAX_BYTES // 2**20)
             with naming(path, name):
                 setup = await run_in_threadpool(read_setup, path)
-        return await run_in_threadpool(self._open, session, setup, name)
+        return await self._in_turn(self._open, session, setup, name)
 
     def _open(self, session: Session, setup: Setup, name: str) -> Response:
         """A file of the video's own camera changes its setup. Any other is for this video alone."""
@@ -168,6 +172,10 @@ class CameraRoutes:
         by_path = {one.video.path: one for one in self._sessions if one.video.path.is_file()}
         videos = [(one.video.name, path) for path, one in by_path.items()]
         return self._cameras.drawn_on(by_path[video_of(setup, videos, by_path=False)], setup)
+
+    async def _in_turn[Answer](self, work: Callable[..., Answer], *arguments: object) -> Answer:
+        async with self._turn:
+            return await run_in_threadpool(work, *arguments)
 
     def _session(self, request: Request) -> Session:
         return self._sessions[request.path_params["session"]]

@@ -36,7 +36,7 @@ from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 # Downloads, the most common first.
 FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
-UNPLACED = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
+IN_PIXELS_ONLY = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
 
 

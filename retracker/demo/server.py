@@ -34,7 +34,7 @@ from retracker.demo.curves import curves_json, fit_json
 from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.demo.downloads import (
     FORMATS,
-    UNPLACED,
+    IN_PIXELS_ONLY,
     is_placed,
     measure_points,
     unit_of,
@@ -513,7 +513,7 @@ class Demo:
         if request.query_params.get("all") == "1":
             return self._download_all(kind, write)
         path = write(session)
-        remarks = remarks_header([UNPLACED] if kind == "csv" and not is_placed(session) else [])
+        remarks = remarks_header([IN_PIXELS_ONLY] if kind == "csv" and not is_placed(session) else [])
         return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}", remarks)
 
     def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:

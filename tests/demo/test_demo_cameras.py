@@ -152,7 +152,9 @@ def test_confirming_gives_the_numbers_until_it_is_undone(study, folder):
 
 
 @pytest.mark.usefixtures("study")
-@pytest.mark.parametrize(("names", "last"), [([], "0.8"), (["study/4.mp4"], "0.8"), (["1.mp4"], "")])
+@pytest.mark.parametrize(
+    ("names", "last"), [([], "0.8"), (["study/4.mp4"], "0.8"), (["4"], "0.8"), (["1.mp4"], "")]
+)
 def test_the_command_confirms_with_one_option(folder, tmp_path, names, last):
     assert main(["measure", str(folder), "--out", str(tmp_path), "--confirm-setup", *names]) == 0
     rows = csv.DictReader((tmp_path / "study_summary.csv").read_text().splitlines())

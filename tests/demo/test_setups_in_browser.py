@@ -147,6 +147,20 @@ def test_a_zone_that_is_drawn_while_the_setup_is_being_placed_stays_where_it_was
         assert nest["centre"] == pytest.approx([160 - BUMP + shift, 120], abs=1)
 
 
+def test_an_edit_does_not_overtake_stop_sharing_while_that_waits_for_placing(tab, monkeypatch):
+    tab.set_up()
+    removed, place = Event(), Placer.place
+    monkeypatch.setattr(Placer, "place", lambda *arguments: removed.wait(120) and place(*arguments))
+    tab.show(BUMPED)
+    tab.page.click("#camera-leave")
+    with tab.page.expect_request("**/measuring"):
+        tab.page.click("[aria-label='Remove the zone nest']")
+    tab.measuring(0)  # by its answer, the server has both requests
+    removed.set()
+    tab.page.wait_for_selector("#zone-list li", state="detached")
+    assert tab.measuring(0)["zones"] == [ZONE]
+
+
 def test_zones_are_renamed_and_removed_in_a_moved_video_without_shifting_the_others(tab):
     tab.set_up()
     tab.ask(0, "PUT", "/measuring", zones=[ZONE | {"name": "first"}, ZONE | {"radius": 9}])

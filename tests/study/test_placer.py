@@ -185,6 +185,12 @@ def test_a_plain_video_of_another_shape_is_cropped_and_no_smaller_copy(compare):
     assert is_unmoved(compare(plain, plain[:200], IN_CM))
 
 
+def test_a_wall_that_has_given_way_a_little_is_no_move(compare):
+    later = room(floor=90)
+    later[237:246] = later[234:243]
+    assert is_unmoved(compare(room(floor=90), later))
+
+
 def test_a_tremor_of_the_camera_is_no_move(compare):
     assert is_unmoved(compare(room(), moved(room(), about_centre(0.5 + 0.3j))))
 
@@ -216,14 +222,17 @@ def test_a_smaller_box_is_no_zoom(compare, drawn):
     assert (placement.finding, placement.camera, placement.box) == (Finding.OTHER_BOX, IDENTITY, IDENTITY)
 
 
-def test_a_plain_box_on_a_plain_floor_does_not_tell_its_size_from_a_zoom(compare):
-    placement = compare(room(floor=90), room(floor=90, inset=5))
+@pytest.mark.parametrize("beddings", [(None, None), (1, 2)], ids=["bare", "fresh bedding"])
+def test_a_box_on_a_plain_floor_does_not_tell_its_size_from_a_zoom(compare, beddings):
+    placement = compare(room(floor=90, bedding=beddings[0]), room(floor=90, inset=5, bedding=beddings[1]))
     assert (placement.finding, placement.camera) == (Finding.LOST, IDENTITY)
 
 
 @pytest.mark.parametrize("flip", [np.fliplr, np.flipud, lambda image: np.fliplr(moved(image, BUMP))])
 def test_a_mirrored_video_is_known_although_its_box_is_symmetric(compare, flip):
-    assert compare(room(), flip(room()).copy()).finding is Finding.MIRRORED
+    placement = compare(room(), flip(room()).copy())
+    assert (placement.finding, placement.camera) == (Finding.MIRRORED, IDENTITY)
+    assert holds(IN_CM, placement.finding) and not holds(WITH_ARENA, placement.finding)
 
 
 def test_the_tutorials_arena_has_not_moved_although_its_floor_is_new(shared, tmp_path):
@@ -283,6 +292,18 @@ def test_a_bump_in_the_middle_is_found_and_placed_as_the_longer_part(
 def test_a_frame_that_differs_is_no_bump(shared, picture, tmp_path, odd):
     video = write(tmp_path / "odd.mp4", [odd] * 4 + [room()] * 14)
     assert is_unmoved(place(shared, picture, video))
+
+
+def test_a_bump_is_found_although_a_large_animal_walks_through_a_plain_box(shared, tmp_path):
+    box = cv2.rectangle(np.full((HEIGHT, WIDTH), 200, np.uint8), (25, 25), (375, 275), 60, 4)
+    walk = [
+        cv2.ellipse(box.copy(), (90 + 25 * t, 70 + 20 * t), (60, 22), 20 * t, 0, 360, 25, -1)
+        for t in range(9)
+    ]
+    video = write(
+        tmp_path / "walk.mp4", walk[:5] + [moved(frame, about_centre(9 + 5j)) for frame in walk[5:]]
+    )
+    assert shared.view(video).is_bumped and not shared.view(write(tmp_path / "still.mp4", walk)).is_bumped
 
 
 def test_a_camera_that_is_carried_is_placed_as_it_begins_and_is_not_bumped(shared, picture, tmp_path):

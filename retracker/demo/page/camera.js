@@ -11,11 +11,12 @@ const STATES = {
   box_moved: "The box has moved here. The zones have followed it, and the scale has stayed.",
   bumped: "The camera or the box moves in the middle of this video.",
   other_box: "The box has another size here.",
-  mirrored: "This video is mirrored or upside down.",
+  mirrored: "This video is mirrored or upside down. For zones, give it a setup of its own.",
   lost: "This video's background does not match.",
   repaired: "You have moved or confirmed it in this video.",
 };
-const WITHHELD = "It has no numbers that depend on the setup, until you confirm or move that.";
+const WITHHELD = "Its numbers are left empty until you confirm the setup or move it.";
+const SAME_CAMERA = "If the file was saved from this camera, that changes all of its videos.";
 const UNMOVED = [1, 0, 0, 0];
 const RULE_FIELDS = ["trial-begins", "trial-start", "trial-duration", "rest-speed", "rest-duration", "cut-off"];
 
@@ -30,7 +31,7 @@ export class Camera {
     this.failed = (error) => on.toast(error.message, { bad: true });
     const clicks = {
       camera: () => this.share().catch(this.failed),
-      "camera-leave": () => on.change(() => own("DELETE", "/camera")),
+      "camera-leave": () => this.leave(),
       "setup-move": () => this.toggleMoving(),
       "setup-back": () => on.change(() => own("POST", "/camera/drag", { step: null })),
       "setup-confirm": () => on.change(() => own("POST", "/camera/confirm")),
@@ -65,8 +66,16 @@ export class Camera {
     this.on.toast(`This video shares its setup with ${counted(numSharing, "other video")}`);
   }
 
+  // The setup is placed first, which may take seconds.
+  async leave() {
+    $("camera-leave").disabled = true;
+    await this.on.change(() => own("DELETE", "/camera"));
+    $("camera-leave").disabled = false;
+  }
+
   async open(file) {
-    if (this.isInPixels && !confirm(`Replace the setup of this video by that of ${file.name}?`)) return;
+    const reach = this.view.work.measuring.camera.is_shared ? ` ${SAME_CAMERA}` : "";
+    if (this.isInPixels && !confirm(`Replace the setup of this video by that of ${file.name}?${reach}`)) return;
     let reply;
     const changed = await this.on.change(async () => {
       reply = await sendOwn("PUT", "/camera/file", file);

@@ -68,7 +68,7 @@ export class Summary {
     $("summary-status").textContent = `Measured ${done} of ${counted(total, "video")}`;
     if (!video) return;
     const figure = figureOf(video, () => this.open(video.session));
-    this.figures.set(video.session, make("div", {}, figure, ...(video.is_placed ? [] : [this.confirmButton(video)])));
+    this.figures.set(video.session, make("div", {}, ...(video.is_placed ? [] : [this.confirmButton(video)]), figure));
     if (video.jumps.length) $("summary-jumps").append(this.jumpsOf(video));
     const offered = new Set([...$("summary-part").options].map(({ value }) => value));
     $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));

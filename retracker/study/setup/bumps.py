@@ -6,11 +6,12 @@ from itertools import pairwise
 import numpy as np
 
 from retracker.study.setup.backgrounds import Image
-from retracker.study.setup.comparison import MIN_FOUND, MIN_SCENE, Comparison, Proposer
+from retracker.study.setup.comparison import MIN_SCENE, Proposer, is_spread
 from retracker.study.setup.edges import Scene
 from retracker.study.setup.motions import MIN_MOVING
-from retracker.study.setup.placements import IDENTITY, Finding
+from retracker.study.setup.placements import IDENTITY
 
+FIXED_SHARES = 0.5, 0.75  # of all edges, or of the lines, stay at least; the rest is noise, water and animals
 BUMP_SHARE = 0.75  # of the edges that a video's frames usually have in common; fewer are looked into
 MIN_BUMP_PX = 4.0  # of a background; less is a tremor
 
@@ -26,11 +27,7 @@ def steady_frames(frames: Sequence[Image], propose: Proposer) -> tuple[Sequence[
     shares = np.array([_shares_in_common(*pair) for pair in pairs])
     usual = np.median(shares, axis=0)
     kept = (shares / usual).min(1)
-    if usual[0] > MIN_FOUND and kept.min() > BUMP_SHARE:
-        return frames, False
-
-    is_fixed = 2 * sum(Comparison(*pair).unmoved() is not None for pair in pairs) > len(pairs)
-    if not is_fixed:
+    if not (usual > FIXED_SHARES).any():
         return (frames[:1] if _has_moved(*pairs[0], propose) else frames), False
     last = int(kept.argmin())
     if kept[last] > BUMP_SHARE or not _has_moved(*pairs[last], propose):
@@ -39,12 +36,21 @@ def steady_frames(frames: Sequence[Image], propose: Proposer) -> tuple[Sequence[
 
 
 def _has_moved(first: Scene, second: Scene, propose: Proposer) -> bool:
-    """A hand or a lamp also changes a frame, so only a scene that is found elsewhere counts."""
-    if first.edges.votes < MIN_SCENE:
+    """A hand or a lamp also changes a frame, so only edges that are found elsewhere count."""
+    edges = first.edges
+    if edges.votes < MIN_SCENE:
         return False
-    found, starts = Comparison(first, second).placement(propose), first.edges.start
-    is_found = found.finding in (Finding.MOVED, Finding.BOX_MOVED)
-    return is_found and bool(np.median(abs(found.box(starts) - starts)) > MIN_BUMP_PX)
+    has_stayed = first.lies_at(second, IDENTITY)
+    for motion in propose(first, second):
+        is_far = abs(motion(edges.start) - edges.start) > MIN_BUMP_PX
+        moved = edges[first.aligned(second, motion).is_found & is_far & ~has_stayed]
+        shares = (
+            moved.votes / edges.votes,
+            moved[moved.is_line].votes / (MIN_MOVING + edges[edges.is_line].votes),
+        )
+        if max(shares) > 1 - BUMP_SHARE and is_spread(moved.start):
+            return True
+    return False
 
 
 def _shares_in_common(first: Scene, second: Scene) -> list[float]:

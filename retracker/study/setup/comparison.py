@@ -19,6 +19,7 @@ from retracker.study.setup.placements import IDENTITY, Finding, Placement, Simil
 # Finding the walls.
 NUM_SECTORS = 36  # around the setup; each has one piece of wall at most
 MIN_WALLS = 12  # fewer lines may be those of an animal or a shadow
+MIN_WALL_WEIGHT = 0.5  # fainter lines are shadows and streaks, which come and go
 MIN_BOX_PX = 100  # its radius, unless the user has drawn it; what is smaller is an animal or an object
 RIM_PX = 25  # edges so near the walls belong to them
 DIRECTIONS = np.exp(1j * np.pi * np.arange(12) / 12)
@@ -26,7 +27,9 @@ DIRECTIONS = np.exp(1j * np.pi * np.arange(12) / 12)
 # Judging. Edges are counted by their weights.
 SURE = 0.8  # share of the walls or of all edges; the rest is what an animal and other light may cost
 MOST_WALLS = 0.6  # a box of another size that stands in the same corner has half of them
+LOOSE_WALL_PX = 8  # a panel gives way when an animal leans on it, and its box is still the same
 MIN_FOUND = 1 / 3  # share of all edges; another scene shares less, and other bedding leaves more
+CHANCE = 0.06  # share of the grains of fresh bedding that seem to be found, at most
 MIN_SCENE = 60.0  # edges; an animal on a plain floor has fewer
 STILL_PX = 1.5  # compression and changes of light shift edges by less
 SAME_SIZE = 0.03  # by which a box may seem to grow when it is pushed under a lens that distorts
@@ -80,7 +83,7 @@ class Comparison:
             is_plain = (
                 has_walls and (is_whole or self._is_settled(fit, self._edges.start[self._is_wall]))
             ) or (is_whole and not self._is_wall.any())
-            if is_plain and fit.motion == motion and not self._is_mirrored([fit], self._flipped_fits()):
+            if is_plain and fit.motion == motion and not self._mirrored([fit], self._flipped_fits()):
                 return Placement.of(motion)
         return None
 
@@ -89,15 +92,17 @@ class Comparison:
         if (unmoved := self.unmoved()) is not None:
             return unmoved
         fits = list(map(self._fit, [*self._still, *propose(self._first, self._second)]))
-        if self._is_mirrored(fits, self._flipped_fits()):
-            return Placement.of(self._still[0], Finding.MIRRORED)
+        if mirrored := self._mirrored(fits, self._flipped_fits()):
+            return mirrored
         placement = self._by_walls(fits) if self._is_wall.any() else self._by_all_edges(fits)
 
         # A mirrored box is mostly a box that seems to have been pushed, in surroundings that seem new.
         if placement.finding is not Finding.UNMOVED and max(map(self._share, fits)) < SURE:
             mirror = Scene(cv2.flip(self._second.image, FLIPS[0]))
-            if self._is_mirrored(fits, [self._fit(one, mirror) for one in propose(self._first, mirror)]):
-                return Placement.of(self._still[0], Finding.MIRRORED)
+            return (
+                self._mirrored(fits, [self._fit(one, mirror) for one in propose(self._first, mirror)])
+                or placement
+            )
         return placement
 
     def _by_all_edges(self, fits: list[Fit]) -> Placement:
@@ -113,15 +118,16 @@ class Comparison:
         return Placement.of(self._still[0], Finding.LOST)
 
     def _by_walls(self, fits: list[Fit]) -> Placement:
-        walls = max(map(self._wall_share, fits))
-        of_box = [fit for fit in fits if self._wall_share(fit) >= max(SURE * walls, MOST_WALLS)]
+        fitting = list(filter(self._has_walls, fits))
+        walls = max(map(self._wall_share, fitting), default=0)
+        of_box = [fit for fit in fitting if self._wall_share(fit) >= SURE * walls]
         box = self._best(of_box)
         if box is not None and box.motion in self._still:
             return Placement.of(box.motion)
 
         is_around = self._beyond_walls > RIM_PX
         camera = max(fits, key=lambda fit: self._votes(fit.is_borne_out & is_around))
-        is_known = self._votes(camera.is_borne_out & is_around) > MIN_MOVING
+        is_known = self._is_beyond_chance(camera, is_around)
         unplaced = camera.motion if is_known and self._is_trusted(camera) else self._still[0]
         if box is None:
             return Placement.of(unplaced, Finding.LOST)
@@ -132,7 +138,7 @@ class Comparison:
             return placement if self._is_trusted(box) else Placement.of(unplaced, Finding.LOST)
 
         # A plain box on a plain floor looks alike whether it is smaller or the camera is higher.
-        has_marks = self._votes(box.is_borne_out & (abs(self._beyond_walls) > RIM_PX)) > MIN_MOVING
+        has_marks = self._is_beyond_chance(box, abs(self._beyond_walls) > RIM_PX)
         if self._is_trusted(box) and (has_marks or _is_same_size(box.motion, self._still[0])):
             return Placement.of(box.motion, Finding.MOVED)
         return Placement.of(self._still[0], Finding.LOST)
@@ -158,30 +164,39 @@ class Comparison:
         motion = next(alike, fitted) if is_borne_out.any() else fitted
         return Fit(motion, second.shows(motion(matches.start)), is_borne_out)
 
+    def _has_walls(self, fit: Fit) -> bool:
+        """Some must lie just where the fit says, and most of them near it."""
+        is_near = self._first.aligned(self._second, fit.motion, LOOSE_WALL_PX).is_found
+        return (
+            self._wall_share(fit) > MIN_FOUND
+            and self._wall_share(fit._replace(is_borne_out=is_near)) >= MOST_WALLS
+        )
+
     def _flipped_fits(self) -> list[Fit]:
         motion = self._still[0]
         mirrors = (Scene(cv2.flip(self._second.image, flip)) for flip in FLIPS)
         is_in_view = self._second.shows(motion(self._edges.start))
         return [Fit(motion, is_in_view, self._first.lies_at(one, motion)) for one in mirrors]
 
-    def _is_mirrored(self, fits: list[Fit], flipped: list[Fit]) -> bool:
-        """Tell whether a mirror explains clearly more than all motions together do."""
-        plain = fits[0]._replace(is_borne_out=np.any([fit.is_borne_out for fit in fits], axis=0))
-        return any(self._share(fit) > MIN_FOUND and self._outweighs(fit, plain) for fit in flipped)
+    def _mirrored(self, fits: list[Fit], flipped: list[Fit]) -> Placement | None:
+        """Look for a mirror that explains clearly more than any motion."""
+        upright = (fit for fit in fits if abs(fit.motion.turn_deg) < MAX_TURN_DEG)
+        plain = max(upright, key=lambda fit: self._votes(fit.is_borne_out), default=fits[0])
+        best = max(flipped, key=self._share, default=plain)
+        if not (self._share(best) > MIN_FOUND and self._outweighs(best, plain)):
+            return None
+        is_same_size = _is_same_size(best.motion, self._still[0])  # else not even the scale is known
+        return Placement.of(self._still[0], Finding.MIRRORED if is_same_size else Finding.LOST)
 
     def _outweighs(self, fit: Fit, other: Fit, among: np.ndarray | bool = True) -> bool:
-        """Compare the edges that speak for only one of two fits.
-
-        Those that lie close together are of an animal or an object, which may well be in the opposite corner.
-        """
+        """Compare the edges that speak for only one of two fits."""
         is_own = fit.is_borne_out & ~other.is_borne_out & among
-        if self._votes(is_own) <= MIN_MOVING + 2 * self._votes(
-            other.is_borne_out & ~fit.is_borne_out & among
-        ):
-            return False
-        places = self._edges.start[is_own]
-        return bool(
-            np.median(abs(places - complex(np.median(places.real), np.median(places.imag)))) > MIN_BOX_PX
+        against = self._votes(other.is_borne_out & ~fit.is_borne_out & among)
+        return self._votes(is_own) > MIN_MOVING + 2 * against and is_spread(self._edges.start[is_own])
+
+    def _is_beyond_chance(self, fit: Fit, among: Bool[np.ndarray, " N"]) -> bool:
+        return self._votes(fit.is_borne_out & among) > MIN_MOVING + CHANCE * self._votes(
+            fit.is_in_view & among
         )
 
     def _votes(self, chosen: Bool[np.ndarray, " N"]) -> float:
@@ -206,6 +221,12 @@ class Comparison:
         return uncertainty_px(self._edges[fit.is_borne_out], places, radius) < MAX_UNCERTAINTY_PX
 
 
+def is_spread(places: Complex[np.ndarray, " N"]) -> bool:
+    """Edges that lie close together are of an animal or an object, which may be anywhere the next time."""
+    middle = complex(np.median(places.real), np.median(places.imag))
+    return bool(np.median(abs(places - middle)) > MIN_BOX_PX)
+
+
 def _walls(scene: Scene, layout: Layout) -> Bool[np.ndarray, " N"]:
     """In each direction, choose the line that is nearest to the setup's outline; none if they are too few."""
     edges, outline = scene.edges, layout.outline
@@ -215,7 +236,8 @@ def _walls(scene: Scene, layout: Layout) -> Bool[np.ndarray, " N"]:
             [outline, middle + MIN_BOX_PX * DIRECTIONS, middle - MIN_BOX_PX * DIRECTIONS]
         )
     beyond = _beyond(outline, edges.start)
-    lines = np.flatnonzero(edges.is_line & (layout.is_arena | (abs(edges.start - middle) > MIN_BOX_PX)))
+    is_clear = edges.is_line & (edges.weight > MIN_WALL_WEIGHT)
+    lines = np.flatnonzero(is_clear & (layout.is_arena | (abs(edges.start - middle) > MIN_BOX_PX)))
     lines = lines[abs(beyond[lines]).argsort(kind="stable")]
     sectors = np.floor(np.angle(edges.start[lines] - middle) / (2 * np.pi) * NUM_SECTORS)
     walls = lines[np.unique(sectors, return_index=True)[1]]

@@ -24,7 +24,7 @@ SIDE = 9  # samples, of the patch around a point
 PATCH = (np.linspace(-8, 8, SIDE)[:, None] + 1j * np.linspace(-8, 8, SIDE)).ravel()
 AROUND = 4 * PATCH  # the texture beside a line
 MIN_LINE_CONTRAST = 2.5  # against the usual gradient of that, which chance rows of grains do not reach
-ACROSS = np.arange(-3, 4)  # shifts of a patch that are tried
+REACH_PX = 3  # by which a patch is shifted across its edge
 MIN_CORRELATION = 0.7  # of two patches' gradients; those of unrelated bedding seldom reach it
 
 
@@ -116,9 +116,7 @@ class Scene:
 
     def lies_at(self, other: Scene, motion: Similarity) -> Bool[np.ndarray, " N"]:
         """Tell quickly which edges another scene has where a motion says. A soft one fits beside it, too."""
-        before, there, after = (
-            self._correlation(other, motion, shift) for shift in (ACROSS[0], 0, ACROSS[-1])
-        )
+        before, there, after = (self._correlation(other, motion, shift) for shift in (-REACH_PX, 0, REACH_PX))
         return (there > MIN_CORRELATION) & (there >= np.maximum(before, after))
 
     def _correlation(self, other: Scene, motion: Similarity, shift_px: int) -> Float[np.ndarray, " N"]:
@@ -127,14 +125,15 @@ class Scene:
         theirs = other.gradients_at(motion(places)) / motion.factor
         return np.vecdot(self._patches, theirs).real.max(0) / np.linalg.norm(theirs, axis=1).clip(min=1e-6)
 
-    def aligned(self, other: Scene, motion: Similarity) -> Edges:
+    def aligned(self, other: Scene, motion: Similarity, reach_px: int = REACH_PX) -> Edges:
         """Find the edges in another scene, to a fraction of a pixel, if they are near where a motion says."""
-        scores = np.stack([self._correlation(other, motion, shift) for shift in ACROSS.tolist()], axis=1)
+        shifts = np.arange(-reach_px, reach_px + 1)
+        scores = np.stack([self._correlation(other, motion, shift) for shift in shifts.tolist()], axis=1)
         best = scores[:, 1:-1].argmax(1) + 1
         before, peak, after = np.take_along_axis(scores, best[:, None] + (-1, 0, 1), axis=1).T
         is_found = (peak > MIN_CORRELATION) & (peak >= np.maximum(before, after))
         vertex = (after - before) / (2 * (2 * peak - before - after)).clip(min=1e-6)  # of their parabola
-        end = motion(self.edges.start + (ACROSS[best] + vertex) * self.edges.normal)
+        end = motion(self.edges.start + (shifts[best] + vertex) * self.edges.normal)
         return replace(self.edges, end=np.where(is_found, end, np.nan))
 
 

@@ -27,7 +27,7 @@ from retracker.study.setup.placements import IDENTITY, Finding, Placement, Simil
 from retracker.study.setup.setups import Setup, holds, shapes_of
 from retracker.study.setup.zones import Circle
 
-METHOD = 3  # raise it when backgrounds are made or compared in another way
+METHOD = 4  # raise it when backgrounds are made or compared in another way
 KEPT_BACKGROUNDS = 16  # in memory
 MAX_COMPARED = 9  # videos of a study, among which the most usual one is looked for
 SAME_SHAPE = 0.01  # radians between two frames' diagonals; a smaller copy's sides are rounded

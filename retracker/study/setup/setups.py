@@ -161,8 +161,8 @@ def is_matched(setup: Setup) -> bool:
 
 
 def holds(setup: Setup, finding: Finding) -> bool:
-    """Tell whether a setup's numbers can be trusted in a video. A bump leaves the size of a pixel alone."""
-    if finding is Finding.BUMPED:
+    """Tell whether a setup's numbers can be trusted in a video. A bump or a mirror spares the scale."""
+    if finding in (Finding.BUMPED, Finding.MIRRORED):
         return not (shapes_of(setup) or setup.axes)
     return finding not in UNPLACED or not is_in_pixels(setup)
 

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from posixpath import splitext
 from typing import NamedTuple
 
 from retracker.media.files import folded
@@ -14,6 +15,7 @@ from retracker.study.project.records import Chosen
 from retracker.study.results.following import known_video
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.setup.links import SetupLink
+from retracker.study.setup.placements import UNPLACED
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setup_files import video_of
 from retracker.study.setup.setups import (
@@ -107,7 +109,11 @@ class TableSetups:
             without(link.in_video(stored, frames.height, frames.pixel_aspect), OF_ITS_VIDEO),
             placed_setup(stated, own.placement(self.stated, frames.height), frames.pixel_aspect),
         )
-        states = link.state(left), own.state(self.stated)
+        states = [link.state(left), own.state(self.stated)]
+        if is_confirmed:  # one option may confirm many, so the causes are still named
+            states += [
+                one.repair.finding for one in (link, own) if one.repair and one.repair.finding in UNPLACED
+            ]
         doubted = not link.holds(left), not own.holds(self.stated)
         height = (self.stated if stated.zones else stored).video_height
         return PlacedSetup(setup, original, tuple(filter(None, dict.fromkeys(states))), doubted, height)
@@ -129,13 +135,17 @@ class TableSetups:
 
 
 def _confirmed_names(confirmed: Collection[str] | bool, names: list[str]) -> set[str]:
-    """A video may be given by a longer path, as a shell completes it."""
+    """A video may be given by a longer path, as a shell completes it, or without its ending."""
     if isinstance(confirmed, bool):
         return set(names) if confirmed else set()
     chosen = set()
     for given in [confirmed] if isinstance(confirmed, str) else confirmed:
         path = "/" + folded(str(given).replace("\\", "/"))
-        if not (fitting := [name for name in names if path.endswith(f"/{folded(name)}")]):
+        if not (
+            fitting := [
+                name for name in names if path.endswith((f"/{folded(name)}", splitext(f"/{folded(name)}")[0]))
+            ]
+        ):
             raise ValueError(f"{given}: cannot be confirmed, as the table has no video of that name")
         chosen.add(max(fitting, key=len))
     return chosen
