@@ -9,7 +9,7 @@ const STATES = {
   resized: "This video's frames have another size, and the setup has been scaled to it.",
   moved: "The camera has moved here, and the setup has followed it.",
   box_moved: "The box has moved here. The zones have followed it, and the scale has stayed.",
-  bumped: "The camera or the box moves in the middle of this video.",
+  bumped: "The camera or the box moves in the middle of this video. With I and O, you can choose one side.",
   other_box: "The box has another size here.",
   mirrored: "This video is mirrored or upside down. For zones, give it a setup of its own.",
   lost: "This video's background does not match.",
