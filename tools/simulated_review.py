@@ -34,6 +34,7 @@ from retracker.study.project.clips import open_clip
 from retracker.study.project.labelling import exchange
 from retracker.study.project.opened_tracks import open_tracks
 from retracker.study.project.questions import Question, open_questions
+from retracker.study.project.records import Chosen
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of
 from retracker.study.project.spreading import spread_next
@@ -67,7 +68,7 @@ class Reviewer:
         open_tracks(self.session, result, "tracks.npz")
         by_name = {point.name: point for point in self.session.points.values()}
         points = {by_name[name].key: by_name[name] for name in self.names}
-        self.session.edit(points=points, span=range(len(self.truth)))
+        self.session.edit(points=points, chosen=Chosen(last=len(self.truth) - 1))
         self.unreviewed = self.result
 
     @property

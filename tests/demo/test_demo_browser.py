@@ -262,7 +262,7 @@ def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
         press(page, key)
     wait(page, "#span-label:has-text('frames 2 – 4')")
     track(page)
-    wait(page, "#strip-label:has-text('m/s')")
+    wait(page, "#strip-label:has-text('cm/s')")
     assert [point["t"] for point in on_server(page)] == [[0, 1, 2, 3, 4]]
     page.press("#final", "End")
     wait(page, "#track:has-text('Track 1 point')")
@@ -270,17 +270,17 @@ def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
     page.wait_for_selector("#span-label", state="hidden")
     page.select_option("#quantity", "x")
     go(page, 0)
-    wait(page, "#strip-label:has-text('1.00 m ')")  # 40 px
+    wait(page, "#strip-label:has-text('1.00 cm ')")  # 40 px
 
 
 def test_typing_a_unit_chooses_it(page):
     press(page, "m")
     for x in (20, 84):
         page.mouse.click(*on_screen(page, x, 80))
-    press(page, "3", "Tab", "c", "m", "Enter")
+    press(page, "3", "Tab", "k", "m", "Enter")
     wait(page, "#measure:has-text('Change scale')")
     assert (
-        page.request.get(page.url.replace("#", "api/sessions/")).json()["measuring"]["scale"]["unit"] == "cm"
+        page.request.get(page.url.replace("#", "api/sessions/")).json()["measuring"]["scale"]["unit"] == "km"
     )
 
 

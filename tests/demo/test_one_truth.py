@@ -141,7 +141,7 @@ def test_only_earlier_labels_that_the_detector_has_missed_are_spread(start, stud
             app.ask(2, "PUT", "/labels", t=t, answers={"ann_head": (detected[t] + error).tolist()})
         away.rename(result(study))
         assert app.points(2)[0]["stale"] == [9]
-    assert study_videos(study)[2].about["points"][0]["replaced"] == [[9, *detected[9]]]
+    assert study_videos(study)[2].record.points[0]["replaced"] == [[9, *detected[9]]]
 
 
 def test_a_new_name_reaches_all_results(start, study):
