@@ -50,8 +50,8 @@ class Polygon:
     def outline(self) -> Sequence[Sequence[float | int]]:
         return self.corners
 
-    def placed(self, motion: Similarity, pixel_aspect: float) -> Polygon:
-        return replace(self, corners=[motion.of_position(xy, pixel_aspect) for xy in self.corners])
+    def placed(self, placement: Similarity, pixel_aspect: float) -> Polygon:
+        return replace(self, corners=[placement.of_position(xy, pixel_aspect) for xy in self.corners])
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
@@ -94,8 +94,10 @@ class Circle:
         turns = np.linspace(0, 2 * np.pi, CIRCLE_CORNERS, endpoint=False).tolist()
         return [(x + self.radius * cos(turn), y + self.radius * sin(turn)) for turn in turns]
 
-    def placed(self, motion: Similarity, pixel_aspect: float) -> Circle:
-        return Circle(self.name, motion.of_position(self.centre, pixel_aspect), self.radius * motion.zoom)
+    def placed(self, placement: Similarity, pixel_aspect: float) -> Circle:
+        return Circle(
+            self.name, placement.of_position(self.centre, pixel_aspect), self.radius * placement.zoom
+        )
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
