@@ -10,6 +10,7 @@ import { Labelling } from "./labelling.js";
 import { mayLose } from "./losses.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
+import { numberIn, submittedNumber } from "./numbers.js";
 import { Opening } from "./opening.js";
 import { Player } from "./player.js";
 import { Points } from "./points.js";
@@ -208,7 +209,8 @@ function show(state, t = 0) {
   $("clip-name").textContent = state.name;
   $("clip-name").title = state.name;
   $("last").textContent = `/ ${state.num_frames - 1}`;
-  $("frame").max = $("scrubber").max = state.num_frames - 1;
+  $("scrubber").max = state.num_frames - 1;
+  for (const id of ["frame", "fit-first", "fit-last"]) $(id).dataset.max = state.num_frames - 1;
   span.open(state.num_frames);
   nudge.held = null;
   stage.open(state.width, state.height, state.pixel_aspect);
@@ -355,6 +357,11 @@ function take(reply) {
   table.list(points.list);
   if (selected !== null) table.reveal(selected);
   return changed;
+}
+
+function addGrid() {
+  const grid = submittedNumber("grid-size");
+  if (grid !== null) change(() => own("POST", "/points", { t: shown, grid }));
 }
 
 function remove(id) {
@@ -670,14 +677,14 @@ let wasClicked = false;
 for (const kind of ["pointerdown", "keydown"]) document.addEventListener(kind, () => { wasClicked = kind === "pointerdown"; }, true);
 document.addEventListener("pointerup", () => setTimeout(() => {
   const { activeElement: used } = document;
-  if (used?.matches("button, summary, input:not([type=number], [type=text])")) used.blur();
+  if (used?.matches("button, summary, input:not([type=text])")) used.blur();
 }));
 
 const clicks = {
   back: () => go(player.wanted - 1),
   forth: () => go(player.wanted + 1),
   play: () => player.toggle(),
-  grid: () => change(() => own("POST", "/points", { t: shown, grid: Number($("grid-size").value) })),
+  grid: addGrid,
   undo: () => undo().catch(complain),
   redo: () => change(() => own("POST", "/redo")),
   clear: () => mayLose(points.list, "Remove all points?") && change(() => own("DELETE", "/points")),
@@ -709,7 +716,7 @@ $("trail").addEventListener("input", () => {
 });
 $("min-confidence").addEventListener("input", () => render());
 $("scrubber").addEventListener("input", () => go($("scrubber").value));
-$("frame").addEventListener("change", () => go($("frame").value));
+$("frame").addEventListener("change", () => go(numberIn("frame") ?? player.wanted));
 
 async function start() {
   welcome.invite();

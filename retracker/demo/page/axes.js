@@ -1,6 +1,7 @@
 // Choosing axes: a click sets the origin, and further clicks or a number turn the x axis.
 
 import { $, bindFormKeys } from "./dom.js";
+import { numberIn, submittedNumber } from "./numbers.js";
 
 export class Axes {
   // Callbacks in `on`: changed() at each step, set(axes) in the end, or set(null) for the lower-left corner
@@ -24,7 +25,7 @@ export class Axes {
   // The axes as they stand while they are being chosen.
   get draft() {
     const origin = this.point && $("axes-follow").checked ? this.point.id : this.origin;
-    return this.origin && { origin, tilt: $("axes-tilt").valueAsNumber || 0, flip_y: $("axes-flip").checked };
+    return this.origin && { origin, tilt: numberIn("axes-tilt") ?? 0, flip_y: $("axes-flip").checked };
   }
 
   // With axes that are known, the form is there at once, so that they can be turned or removed.
@@ -61,7 +62,7 @@ export class Axes {
   }
 
   finish() {
-    if (this.origin) this.close(this.draft);
+    if (this.origin && submittedNumber("axes-tilt") !== null) this.close(this.draft);
   }
 
   close(answer = undefined) {

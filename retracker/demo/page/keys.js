@@ -1,11 +1,12 @@
 // What each key does: one list, for the key handler and for the help dialog.
 
 import { make } from "./dom.js";
+import { textBefore } from "./numbers.js";
 
 const SHOWN = { ArrowLeft: "←", ArrowRight: "→", ArrowUp: "↑", ArrowDown: "↓", " ": "Space", Escape: "Esc", "-": "−" };
 // Keys that what has the focus needs itself; all others mean the video.
 const NEEDED = [
-  ["input[type=number]", /^([-+.\d]|Arrow.*|Home|End|Delete|Backspace)$/],
+  ["input.number", /^([-+.,\d]|Arrow.*|Home|End|Delete|Backspace)$/],
   ["#trail, #min-confidence, .bound, select", /^(Arrow.*|Home|End)$/],
   ["#ruler-unit", /^.$/], // typing chooses a unit
   ["button, input[type=checkbox], select, summary", /^( |Enter)$/],
@@ -20,9 +21,9 @@ export function listen(groups, ready) {
     const key = event.key.length === 1 ? event.key.toLowerCase() : event.key; // whatever Caps Lock says
     const control = event.ctrlKey || event.metaKey;
     if (!ready() || (event.altKey && !key.startsWith("Arrow"))) return;
-    const types = target.matches("input[type=text]:not([readonly])");
-    if (types && key === "Escape") target.value = target.defaultValue;
-    if ((types && key === "Escape") || (target.matches("input[type=number], input[type=text]") && key === "Enter")) {
+    const types = target.matches("input[type=text]:not([readonly], #frame, #grid-size)");
+    if (types && key === "Escape") target.value = textBefore(target);
+    if ((types && key === "Escape") || (target.matches("input[type=text]") && key === "Enter")) {
       target.blur(); // which fires its change event
       event.preventDefault();
       if (target.id === "grid-size") document.getElementById("grid").click();

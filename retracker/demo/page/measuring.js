@@ -6,6 +6,7 @@ import { Camera } from "./camera.js";
 import { $ } from "./dom.js";
 import { mayLose } from "./losses.js";
 import { isOfGroups, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
+import { numberIn } from "./numbers.js";
 import { Plot } from "./plot.js";
 import { Ruler } from "./ruler.js";
 import { Summary } from "./summary.js";
@@ -51,8 +52,8 @@ export class Measuring {
       if (target.matches("button")) entry[target.nextElementSibling ? "open" : "remove"]();
     });
     for (const id of ["against", "fit", "fit-first", "fit-last"]) $(id).addEventListener("change", () => on.render());
-    $("fps").addEventListener("change", () => this.stateRate($("fps").value));
-    $("smoothing").addEventListener("change", () => this.edit("/measuring", { smoothing: $("smoothing").value ? Number($("smoothing").value) : null }, "speed"));
+    $("fps").addEventListener("change", () => this.edit("/measuring", { fps: numberIn("fps") }));
+    $("smoothing").addEventListener("change", () => this.edit("/measuring", { smoothing: numberIn("smoothing") }, "speed"));
   }
 
   get chosen() {
@@ -91,7 +92,7 @@ export class Measuring {
   get plotted() {
     const { quantity, against, subject } = this;
     if (!$("fit").value || subject === null || $("plot-box").hidden) return { quantity, against };
-    const frames = ["fit-first", "fit-last"].map((id, end) => ($(id).value ? Math.min(1e9, Math.max(0, Math.round($(id).value))) : this.view.work.span[end]));
+    const frames = ["fit-first", "fit-last"].map((id, end) => numberIn(id) ?? this.view.work.span[end]);
     return { quantity, against, fit: $("fit").value, subject, frames };
   }
 
@@ -190,15 +191,6 @@ export class Measuring {
       this.edit(`/points/${point.id}/wrong`, { stretches: [...point.wrong, [Math.min(start, t), Math.max(start, t)]] });
     } else if (focus) this.begin(() => { this.marking = { id: focus.id, t }; });
     else this.on.toast("Select the point that is wrong first");
-  }
-
-  // A number, or a fraction such as 1/30; nothing for what the file says.
-  stateRate(text) {
-    const [frames, seconds = 1, ...rest] = text.replaceAll(",", ".").split("/").map(Number);
-    const fps = text.trim() ? frames / seconds : null;
-    if (fps === null || (fps > 0 && fps < Infinity && !rest.length)) return this.edit("/measuring", { fps });
-    this.on.toast("Expected frames per second, such as 240, or 1/30 for a frame every 30 s", { bad: true });
-    return this.on.render();
   }
 
   savePlot() {

@@ -1,6 +1,7 @@
 // A length that is known in the picture: two clicks on its ends, then how long it is.
 
 import { $, bindFormKeys } from "./dom.js";
+import { submittedNumber } from "./numbers.js";
 
 export class Ruler {
   // Callbacks in `on`: changed() at each step, set({ ends, length, unit }) in the end, or set({}) to measure in px
@@ -41,7 +42,7 @@ export class Ruler {
   }
 
   finish() {
-    const length = $("ruler-length").valueAsNumber;
+    const length = submittedNumber("ruler-length");
     if (length > 0) this.close({ ends: this.ends, length, unit: $("ruler-unit").value });
     else $("ruler-length").select();
   }

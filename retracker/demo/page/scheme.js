@@ -1,6 +1,7 @@
 // The form in which the parts, the animals and the landmarks are named.
 
 import { $ } from "./dom.js";
+import { submittedNumber } from "./numbers.js";
 
 export const NO_ANIMAL = "single"; // the individual of landmarks
 const FIELDS = ["parts", "animals", "landmarks"];
@@ -12,10 +13,12 @@ export class SchemeForm {
     const form = $("scheme");
     form.addEventListener("submit", (event) => {
       event.preventDefault();
+      const count = this.isNew ? submittedNumber("scheme-count") : 0;
+      if (count === null) return;
       document.activeElement.blur();
       const names = Object.fromEntries(FIELDS.map((field) => [field, this.names(field)]));
       if (!this.isNew && !mayRename(this.given, names)) return;
-      on.submit({ ...names, look_alike: !$("scheme-distinct").checked }, $("scheme-count").valueAsNumber);
+      on.submit({ ...names, look_alike: !$("scheme-distinct").checked }, count);
     });
     form.addEventListener("keydown", (event) => event.key === "Enter" && event.stopPropagation());
     form.addEventListener("input", () => this.show());
