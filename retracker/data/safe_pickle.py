@@ -66,8 +66,11 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
     return {name.removesuffix(".npy"): loads(data, f"{path}/{name}") for name, data in members.items()}
 
 
-def loads(content: bytes, where: str) -> Any:
-    """What ``load`` finds in a pickle or .npy file of that content; ``where`` names it in messages."""
+def loads(content: bytes, where: str, *, skip_objects: bool = False) -> Any:
+    """What ``load`` finds in a pickle or .npy file of that content; ``where`` names it in messages.
+
+    With ``skip_objects``, what is not data is not refused, but replaced by an object that holds nothing.
+    """
     with parsing(where):
         file = BytesIO(content)
         if content.startswith(npy.MAGIC_PREFIX) and not read_npy_header(file)[2].hasobject:
@@ -75,7 +78,7 @@ def loads(content: bytes, where: str) -> Any:
         start = file.tell()
         check_sizes(file)
         file.seek(start)
-        return _unpickled(_Unpickler(file, where))
+        return _unpickled((_SkippingUnpickler if skip_objects else _Unpickler)(file, where))
 
 
 def load_mapped(path: str | Path) -> Any:
@@ -142,13 +145,34 @@ class _Unpickler(pickle.Unpickler):
         super().__init__(file, encoding="ascii", errors="surrogateescape")
         self.where = where
 
-    def find_class(self, module: str, name: str) -> _Callable:
+    def find_class(self, module: str, name: str) -> Any:
         if (module, name) not in NAMES:
             raise UnsafePickleError(f"{self.where}: asks for {module}.{name}, which is not data")
         return NAMES[module, name]
 
     def persistent_load(self, pid: Any) -> None:
         raise UnsafePickleError(f"{self.where}: asks for an object outside of the file, {_short(pid)}")
+
+
+class _SkippingUnpickler(_Unpickler):
+    def find_class(self, module: str, name: str) -> Any:
+        return NAMES.get((module, name), _Skipped)
+
+
+class _Skipped:
+    """Stands for any other class or function, and for what that would make. It drops all that it is given."""
+
+    def __init__(self, *_: Any, **__: Any) -> None:
+        pass
+
+    def __setstate__(self, state: Any) -> None:
+        """Its second argument keeps a pickle from changing the class itself."""
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        pass
+
+    def extend(self, values: Any) -> None:
+        pass
 
 
 _PythonUnpickler: Any = pickle._Unpickler  # slower than the one in C, which cannot skip bytes
@@ -313,7 +337,7 @@ def _materialise(value: Any, seen: dict[int, Any]) -> Any:
     kind = type(value)
     if kind is str:
         return _text(value)
-    if kind in LEAVES or isinstance(value, np.ndarray | np.generic):
+    if kind in LEAVES or value is _Skipped or isinstance(value, np.ndarray | np.generic | _Skipped):
         return value
     if kind not in CONTAINERS:
         raise ValueError(f"a {kind.__name__.strip('_')} is no data")

@@ -1,6 +1,7 @@
 """Results of DeepLabCut and SLEAP, written by the libraries with which these programs write them."""
 
 import csv
+import pickle
 import warnings
 
 import numpy as np
@@ -55,6 +56,23 @@ def write_csv(path, animals):
         table.writerows(zip(levels_of(animals), *columns_of(animals), strict=True))
         for t, row in enumerate(values_of(animals).tolist()):
             table.writerow([t, *("" if np.isnan(cell) else cell for cell in row)])
+
+
+def write_metadata(path, size, crop=None, engine="tensorflow", protocol=5, **more):
+    """Write DeepLabCut's _meta.pickle. ``crop`` is the left, right, top and bottom."""
+    height, width = size
+    left, right, top, bottom = crop or (0, width, 0, height)
+    stated = {
+        "nframes": NUM_FRAMES,
+        "cropping": bool(crop),
+        "cropping_parameters": [left, right, top, bottom],
+    }
+    if engine == "pytorch":
+        seen = min(right, width) - left, min(bottom, height) - top
+        stated |= {"pytorch-config": {}, "frame_dimensions": seen}
+    else:
+        stated |= {"DLC-model-config file": {}, "frame_dimensions": size}
+    path.write_bytes(pickle.dumps({"data": stated | more}, protocol))
 
 
 def sleap_labels(animals, video="mouse1.mp4"):

@@ -60,9 +60,12 @@ def hdf5_names(path: Path) -> set[str]:
         raise ValueError(f"{path}: is a damaged HDF5 file ({error})") from error
 
 
-def optional(package: tuple[str, str], path: Path, program: str) -> ModuleType:
-    """A module, given with its name on PyPI. Raises ValueError if it is not installed."""
+def optional(package: tuple[str, str], path: Path, program: str, submodule: str = "") -> ModuleType:
+    """A module, given with its name on PyPI. Raises ValueError if it is not installed.
+
+    A package that loads lazily has a ``submodule`` as an attribute only after something has imported it.
+    """
     module, name = package
     if importlib.util.find_spec(module) is None:
         raise ValueError(f"{path}: labels of {program} need the package {name} (pip install {name})")
-    return importlib.import_module(module)
+    return importlib.import_module(f"{module}.{submodule}" if submodule else module)

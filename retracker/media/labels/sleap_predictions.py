@@ -1,6 +1,7 @@
 """SLEAP's predictions for a whole video, as arrays: it has too many positions for an object each."""
 
 from collections.abc import Sequence
+from enum import Enum, auto
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
@@ -22,6 +23,7 @@ from retracker.media.labels.formats.sleap import (
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.records import StoredVideo
 from retracker.media.labels.summaries import refuse_summary
+from retracker.media.pandas_hdf import MAX_CELLS
 from retracker.media.text_tables import open_sheet
 from retracker.media.track_files import distinct
 
@@ -38,6 +40,15 @@ class PredictedVideo(NamedTuple):
     stored: StoredVideo = StoredVideo()
     number: int = 0  # among the videos of a .slp
     rows: range = range(0)  # of its table of frames, which hold those of this video
+    num_analysed: int = 0  # frames; 0 if that is not known
+    num_corrected: int = 0  # instances that a person has placed
+
+
+class Identities(Enum):
+    """What a file itself says of who is who."""
+
+    STATED = auto()  # it has tracks, or shows that it has only one animal
+    UNKNOWN = auto()  # it is an export whose slots may hold any animal in each frame
 
 
 class Instances(NamedTuple):
@@ -52,34 +63,36 @@ class Instances(NamedTuple):
 def predicted_videos(path: Path) -> list[PredictedVideo]:
     """List the videos that a file has tracks of; none for labels. Raises ValueError if it is damaged."""
     if "videos_json" not in hdf5_names(path):
-        return [PredictedVideo(_analysed_video(path))]
+        return [_analysed_video(path)]
     try:
         with h5py.File(path, "r") as file:
             frames = file["frames"][()]
             is_predicted = file["instances"]["instance_type"] == PREDICTED
-        rows = _tracked_rows(frames, is_predicted)
+        tracked = _tracked_videos(frames, is_predicted)
     except DAMAGED as error:
         raise _damaged(path, error) from error
-    if not rows:
+    if not tracked:
         if len(is_predicted) and not is_predicted.all():
             return []
         raise ValueError(f"{path}: has no predictions in successive frames")
-    sleap = optional(PACKAGE, path, "SLEAP")
+    slp = optional(PACKAGE, path, "SLEAP", "io.slp")
     try:
-        videos = sleap.io.slp.read_videos(str(path), open_backend=False)
-        return [PredictedVideo(stored_video(videos[n])[0], n, own) for n, own in rows.items()]
+        videos = slp.read_videos(str(path), open_backend=False)
+        return [one._replace(stored=stored_video(videos[one.number])[0]) for one in tracked]
     except DAMAGED as error:
         raise _damaged(path, error) from error
 
 
-def read_predictions(path: Path, video: PredictedVideo) -> LabelGrid:
+def read_predictions(path: Path, video: PredictedVideo) -> tuple[LabelGrid, Identities]:
     """Read one of these videos. Raises ValueError if the file is damaged, or does not tell animals apart."""
     if path.suffix.lower() == ".csv":
         instances, names, nodes = _read_csv(path)
+        identities = Identities.STATED if names else Identities.UNKNOWN
     else:
         is_project = "videos_json" in hdf5_names(path)
         try:
             instances, names, nodes = _read_slp(path, video) if is_project else _read_h5(path)
+            identities = Identities.STATED if is_project else _identities_of(path, instances, names)
         except DAMAGED as error:
             raise _damaged(path, error) from error
     has_position = np.isfinite(instances.xy).all(-1)
@@ -87,42 +100,66 @@ def read_predictions(path: Path, video: PredictedVideo) -> LabelGrid:
         instances = instances._replace(scores=np.full_like(instances.scores, np.nan))
     instances = Instances(*(field[has_position.any(1)] for field in instances))
     _check_tracks(path, instances)
-    return _by_track(instances, names, nodes, video.stored)
+    if identities is Identities.UNKNOWN and not _is_crowded(instances):  # as in the .slp, it is one animal
+        instances = instances._replace(tracks=instances.tracks.clip(max=0))
+    return _by_track(instances, names, nodes, video.stored), identities
 
 
 def _damaged(path: Path, error: Exception) -> ValueError:
     return ValueError(f"{path}: cannot be read as a file of SLEAP ({error})")
 
 
-def _analysed_video(path: Path) -> StoredVideo:
-    if "video_path" not in hdf5_names(path):
-        return StoredVideo()
+def _analysed_video(path: Path) -> PredictedVideo:
+    names = hdf5_names(path)
+    if "video_path" not in names:
+        return PredictedVideo()
     try:
         with h5py.File(path, "r") as file:
             stored = file["video_path"][()]
-        return StoredVideo.at(stored.decode()) if isinstance(stored, bytes) else StoredVideo()
+            video = StoredVideo.at(stored.decode()) if isinstance(stored, bytes) else StoredVideo()
+            if not {"track_occupancy", "instance_scores", "track_names"} <= names:
+                return PredictedVideo(video)
+            is_occupied = _array_of(file["track_occupancy"]) > 0
+            num_predicted = int(np.isfinite(_array_of(file["instance_scores"])).sum())  # a person's has none
+            num_frames = is_occupied.size // max(1, len(file["track_names"]))
     except DAMAGED as error:
         raise _damaged(path, error) from error
+    num_corrected = max(0, int(is_occupied.sum()) - num_predicted) if num_predicted else 0
+    return PredictedVideo(video, num_analysed=num_frames, num_corrected=num_corrected)
 
 
-def _tracked_rows(frames: np.ndarray, is_predicted: Bool[np.ndarray, " I"]) -> dict[int, range]:
+def _array_of(dataset: h5py.Dataset) -> np.ndarray:
+    if dataset.size > MAX_CELLS:
+        raise ValueError(f"its array of the shape {dataset.shape} is too large")
+    return dataset[()]
+
+
+def _tracked_videos(frames: np.ndarray, is_predicted: Bool[np.ndarray, " I"]) -> list[PredictedVideo]:
     """Find the videos with predictions in mostly successive frames. Frames for labelling are scattered."""
     so_far = np.append(0, is_predicted.cumsum())
-    has_predictions = so_far[frames["instance_id_end"]] > so_far[frames["instance_id_start"]]
-    has_instances = frames["instance_id_end"] > frames["instance_id_start"]
+    starts, ends = (frames[name].astype(int) for name in ("instance_id_start", "instance_id_end"))
+    num_predicted = so_far[ends] - so_far[starts]
+    num_instances = ends - starts
     order = frames["video"].argsort(kind="stable")
-    videos, starts = np.unique(frames["video"][order], return_index=True)
-    tracked = {}
-    for video, rows in zip(videos.tolist(), np.split(order, starts)[1:], strict=True):
-        steps = np.diff(np.sort(frames["frame_idx"][rows[has_predictions[rows]]]))
-        if (steps == 1).sum() > has_instances[rows].sum() / 2:
-            tracked[video] = range(rows[0], rows[-1] + 1)
+    videos, firsts = np.unique(frames["video"][order], return_index=True)
+    tracked = []
+    for video, rows in zip(videos.tolist(), np.split(order, firsts)[1:], strict=True):
+        # Corrections may have replaced any number of the predictions that lie between two others.
+        predicted = frames["frame_idx"][rows[num_predicted[rows] > 0]].astype(int)
+        if not len(predicted):
+            continue
+        filled = np.sort(frames["frame_idx"][rows[num_instances[rows] > 0]].astype(int))
+        within = filled[(filled >= predicted.min()) & (filled <= predicted.max())]
+        if (num_successive := int((np.diff(within) == 1).sum())) > len(filled) / 2:
+            own = range(rows[0], rows[-1] + 1)
+            num_corrected = int(num_instances[rows].sum() - num_predicted[rows].sum())
+            tracked.append(PredictedVideo(StoredVideo(), video, own, num_successive + 1, num_corrected))
     return tracked
 
 
 def _read_slp(path: Path, video: PredictedVideo) -> tuple[Instances, list[str], list[str]]:
     """sleap-io reads the names. It would make an object of each instance, and of those of all videos."""
-    slp = optional(PACKAGE, path, "SLEAP").io.slp
+    slp = optional(PACKAGE, path, "SLEAP", "io.slp")
     names = [track.name for track in slp.read_tracks(str(path))]
     skeletons = slp.read_skeletons(str(path))
     with h5py.File(path, "r") as file:
@@ -181,6 +218,26 @@ def _read_h5(path: Path) -> tuple[Instances, list[str], list[str]]:
     return Instances(frames, tracks, xy, grid.confidence.reshape(-1, len(nodes))), names, nodes
 
 
+def _identities_of(path: Path, instances: Instances, names: list[str]) -> Identities:
+    """Tell an analysis file whose tracks may be made up. It does not record whether a tracker was run.
+
+    Without tracks, SLEAP up to 1.4 puts every instance into one nameless slot. sleap-io, which writes the
+    exports of later versions, numbers as many slots as it needs, and fills them from the first.
+    """
+    if not any(names):
+        return Identities.UNKNOWN
+    with h5py.File(path, "r") as file:
+        is_unscored = (
+            "tracking_scores" in file and not np.nan_to_num(_array_of(file["tracking_scores"])).any()
+        )
+        is_of_sleap_io = "sleap_io_version" in file.attrs
+    is_numbered = names == [f"track_{n}" for n in range(len(names))]
+    is_filled = np.isfinite(instances.xy).any((1, 2)).reshape(-1, len(names))
+    is_packed = not (is_filled[:, 1:] & ~is_filled[:, :-1]).any()
+    may_be_made_up = is_of_sleap_io and is_unscored and is_numbered and is_packed
+    return Identities.UNKNOWN if may_be_made_up else Identities.STATED
+
+
 def _read_csv(path: Path) -> tuple[Instances, list[str], list[str]]:
     found = open_sheet(path, table_reader)
     if found is None or not (columns := node_columns(sheet := found[0])):
@@ -209,12 +266,19 @@ def _check_tracks(path: Path, instances: Instances) -> None:
     if not len(instances.frames):
         raise ValueError(f"{path}: has no animal in any frame")
     _, counts = np.unique(instances.frames, return_counts=True)
-    if (instances.tracks < 0).all() and (counts > 1).mean() > MAX_CROWDED_SHARE:
+    if _is_crowded(instances, among=instances.tracks < 0):
         raise ValueError(f"{path}: has several animals in a frame, but no tracks; run SLEAP's tracker on it")
     num_tracks = len(np.unique(instances.tracks))
     if num_tracks > MAX_TRACKS_OF_ANIMAL * counts.max():
         fragments = f"{num_tracks} tracks, but at most {counts.max()} in a frame"
         raise ValueError(f"{path}: has {fragments}; join the tracks of each animal in SLEAP")
+
+
+def _is_crowded(instances: Instances, among: Bool[np.ndarray, " I"] | slice = slice(None)) -> bool:
+    """Tell whether some instances are of several animals. A person's is none beside a predicted one."""
+    is_placed = np.isnan(instances.scores).all(1)
+    kinds, counts = np.unique((2 * instances.frames + is_placed)[among], return_counts=True)
+    return len(np.unique(kinds[counts > 1] // 2)) > MAX_CROWDED_SHARE * len(np.unique(instances.frames))
 
 
 def _by_track(instances: Instances, names: Sequence[str], nodes: list[str], video: StoredVideo) -> LabelGrid:

@@ -1,7 +1,9 @@
 """A result that DeepLabCut or SLEAP has written for a video: how it is recognised, and its tracks."""
 
+import os
 import re
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
 from unicodedata import normalize
@@ -16,12 +18,14 @@ from retracker.media.labels.formats import deeplabcut, sleap
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import are_several, point_name
 from retracker.media.labels.records import MISCOUNTED, StoredVideo
-from retracker.media.labels.sleap_predictions import PredictedVideo, predicted_videos
+from retracker.media.labels.sleap_predictions import Identities, PredictedVideo, predicted_videos
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, MAX_CELLS
 from retracker.media.resizing import Size, format_size
 from retracker.media.track_files import holds_tracks
 from retracker.media.video import VideoInfo, count_frames, probe
 from retracker.results import TrackResult
+from retracker.study.results.deeplabcut_metadata import SCORER, Metadata, Pickles
+from retracker.study.results.identities import check_identities
 
 # Of every position that passes the cut-off. Its own likelihood would meet the review's thresholds as a second
 # cut-off, and 1 would mark it as a person's, whose jumps are never doubted.
@@ -29,8 +33,7 @@ CONFIDENCE = 0.95
 MISCOUNTED_SHARE = 0.02  # these programs take a video's length from OpenCV, which may only estimate it
 HEADER_BYTES = 2**16
 
-SCORER = re.compile(r"(?<=.)(?:DLC|DeepCut|_superanimal)_")  # follows the video's name
-ADDED = re.compile(r"(?:[._](?:predictions|analysis|slp|tracks|deeplabcut))+$")  # likewise
+ADDED = re.compile(r"(?:[._](?:predictions|analysis|slp|tracks|deeplabcut))+$")  # to the video's name
 # Hand labels, the lengths of bones, and what training predicts for its own frames.
 NO_RESULT = re.compile(r"(?:CollectedData|machinelabels|labels_(?:gt|pr)\.).*|.*(?:\.pkg|shuffle.*_skeleton)")
 NO_RESULTS_IN = re.compile(r"labeled-data|training-datasets|evaluation-results.*|dlc-models.*")
@@ -43,11 +46,17 @@ class Analysis(NamedTuple):
     sleap_video: PredictedVideo | None = None  # None in a file of DeepLabCut
     entry: str = ""  # what its video is called, if the file has several
     damage: str = ""  # why it cannot be read, if that shows at once
+    metadata: Metadata = Metadata()  # of DeepLabCut
 
     @property
     def stored(self) -> StoredVideo:
         """What the file says of its video."""
         return self.sleap_video.stored if self.sleap_video else StoredVideo()
+
+    @property
+    def num_corrected(self) -> int:
+        """How many instances a person has placed in it."""
+        return self.sleap_video.num_corrected if self.sleap_video else 0
 
     @property
     def video_names(self) -> list[str]:
@@ -70,12 +79,18 @@ class Analysis(NamedTuple):
             raise ValueError(self.damage)
         try:
             if self.sleap_video is None:
-                grid = deeplabcut_predictions.read_predictions(self.file)
+                grid, identities = deeplabcut_predictions.read_predictions(self.file), Identities.STATED
             else:
-                grid = sleap_predictions.read_predictions(self.file, self.sleap_video)
+                grid, identities = sleap_predictions.read_predictions(self.file, self.sleap_video)
             info = probe(video) if video else None
-            self._check_size(info)
-            return _tracks_of(grid, self._num_frames(grid, video, info), min_confidence, info, self._size)
+            size = (info.height, info.width) if info else None
+            self._check_size(size)
+            num_frames = self._num_frames(grid, video, info)
+            with self._naming_file():
+                grid = self.metadata.in_video(grid, size, min_confidence)
+                tracks = _tracks_of(grid, num_frames, min_confidence, info, size or self._size)
+                check_identities(tracks, identities)
+            return tracks
         except ValueError as error:  # the browser app shows no paths of the server
             cause = str(error).replace(str(self.file), self.file.name)
             raise ValueError(cause.replace(str(video), video.name) if video else cause) from error
@@ -83,10 +98,17 @@ class Analysis(NamedTuple):
     @property
     def _size(self) -> Size | None:
         """That of the whole frames, if the file knows it."""
-        return None if self.stored.crop else self.stored.size
+        return self.metadata.size or (None if self.stored.crop else self.stored.size)
 
-    def _check_size(self, info: VideoInfo | None) -> None:
-        if info and self._size and self._size != (size := (info.height, info.width)):
+    @contextmanager
+    def _naming_file(self) -> Iterator[None]:
+        try:
+            yield
+        except ValueError as error:
+            raise ValueError(f"{self.file}: {error}") from error
+
+    def _check_size(self, size: Size | None) -> None:
+        if size and self._size and self._size != size and not self.metadata.is_of_resized_copy(size):
             sizes = f"{format_size(self._size)}, but the video has {format_size(size)}"
             raise ValueError(f"{self.file}: was made for frames of {sizes}")
 
@@ -95,12 +117,15 @@ class Analysis(NamedTuple):
         if not grid.frames:
             raise ValueError(f"{self.file}: has no frames")
         analysed = int(max(grid.frames)) + 1
-        length = self.stored.num_frames or analysed
+        stated = self.stored.num_frames or self.metadata.num_frames
+        length = stated or analysed
         if video and info:
             is_counted = info.num_frames is not None and info.num_frames >= analysed
             length = (is_counted and info.num_frames) or count_frames(video)
             if analysed > length * (1 + MISCOUNTED_SHARE) + MISCOUNTED:
                 raise ValueError(f"{self.file}: has {analysed} frames, but the video has {length}")
+            if stated and max(stated, analysed) < length * (1 - MISCOUNTED_SHARE) - MISCOUNTED:
+                raise ValueError(f"{self.file}: was made for {stated} frames, but the video has {length}")
         length = max(length, analysed)
         if length * len(grid.points) > MAX_CELLS:
             raise ValueError(f"{self.file}: has too many positions: {len(grid.points)} in {length} frames")
@@ -111,9 +136,11 @@ def analyses_in(folder: Path) -> list[Analysis]:
     """List those of the files in one folder, without labels and without what ReTracker has exported."""
     if any(NO_RESULTS_IN.fullmatch(name) for name in folder.parts[-4:]):
         return []
-    files = [file for file in folder.glob("[!.]*") if file.suffix.lower() in (".csv", ".h5", ".slp")]
-    results = [file for file in files if not (NO_RESULT.fullmatch(file.stem) or _is_export(file))]
-    return [analysis for file in results if file.is_file() for analysis in _analyses_of(file)]
+    files = list(folder.glob("[!.]*"))
+    tables = [file for file in files if file.suffix.lower() in (".csv", ".h5", ".slp")]
+    results = [file for file in tables if not (NO_RESULT.fullmatch(file.stem) or _is_export(file))]
+    pickles = Pickles(files)
+    return [analysis for file in results if file.is_file() for analysis in _analyses_of(file, pickles)]
 
 
 def _is_export(file: Path) -> bool:
@@ -123,10 +150,10 @@ def _is_export(file: Path) -> bool:
     return file.stem.removesuffix("_deeplabcut").endswith("_tracks")
 
 
-def _analyses_of(file: Path) -> list[Analysis]:
+def _analyses_of(file: Path, pickles: Pickles) -> list[Analysis]:
     """A file that is named like a result counts even if it is damaged. Any other must look like one."""
     is_of_sleap = file.suffix.lower() == ".slp" or file.stem.endswith(".analysis")
-    is_named = is_of_sleap or bool(deeplabcut.RESULT.match(file.name))
+    is_result = is_of_sleap or bool(deeplabcut.RESULT.match(file.name))
     try:
         names = hdf5_names(file)
         if file.suffix.lower() != ".csv" and not names:
@@ -135,9 +162,10 @@ def _analyses_of(file: Path) -> list[Analysis]:
             return _of_sleap(file)
         if not _is_of_deeplabcut(file, names):
             raise ValueError(f"{file}: is no table of DeepLabCut's predictions")
-        return [Analysis(file)]
+        is_result = True
+        return [Analysis(file, metadata=pickles.of(file))]
     except (ValueError, OSError) as error:
-        return [Analysis(file, damage=str(error).replace(str(file), file.name))] if is_named else []
+        return [Analysis(file, damage=str(error).replace(f"{file.parent}{os.sep}", ""))] if is_result else []
 
 
 def _of_sleap(file: Path) -> list[Analysis]:
@@ -174,7 +202,7 @@ def _tracks_of(
         tracks=torch.from_numpy(xy),
         visible=torch.from_numpy(visible),
         confidence=CONFIDENCE * torch.from_numpy(visible),
-        size=(info.height, info.width) if info else size,
+        size=size,
         fps=info.capture_fps if info else None,
         names=tuple(map(point_name, individuals, parts, strict=True)) if are_several(individuals) else parts,
         individuals=individuals,

@@ -13,6 +13,11 @@ from retracker.study.results.analyses import Analysis, analyses_in
 PREDICTIONS = "predictions"  # the folder in which SLEAP keeps them
 TRACKED = "ReTracker's own result of the same video comes first"
 SECOND = "another analysis of the same video is measured; to choose one, move the others out of the folder"
+PROOFREAD = "a proofread file of the same video comes first"
+OTHER_CORRECTIONS = f"holds a person's corrections, but {SECOND}"
+MIN_PROOFREAD_SHARE = (
+    0.5  # of the analysed frames; a project for training has the predictions of a short clip
+)
 NO_VIDEO = "not known to be of a video in the study"
 NAMESAKES = "several videos have that name; keep it in a folder with only its own"
 
@@ -44,10 +49,11 @@ class ForeignResults:
 
         self._chosen: dict[Path, Analysis] = {}
         for video, analyses in by_video.items():
-            if video not in tracked:
-                analyses.sort(key=lambda one: (self._nearness(one, video), _preference(one)))
-                self._chosen[video] = analyses.pop()
-            self._causes |= dict.fromkeys(analyses, TRACKED if video in tracked else SECOND)
+            if video in tracked:
+                self._causes |= dict.fromkeys(analyses, TRACKED)
+                continue
+            chosen = self._chosen[video] = _ranked(self._nearest(analyses, video))[-1]
+            self._causes |= {one: _why_second(one, chosen) for one in analyses if one != chosen}
 
     def of(self, video: Path) -> Analysis | None:
         """Return the analysis that is measured for a video."""
@@ -56,10 +62,10 @@ class ForeignResults:
     def without_video(self) -> dict[str, Analysis]:
         """Name one analysis of each video that is not there."""
         namesakes = defaultdict(list)
-        for analysis in sorted(self._without_video, key=_preference):
+        for analysis in self._without_video:
             namesakes[_absent_video(analysis)].append(analysis)
         chosen: set[Analysis] = set()
-        for analyses in namesakes.values():
+        for analyses in map(_ranked, namesakes.values()):
             # Only SLEAP knows the folders by which videos of one name differ.
             by_folder = {PureWindowsPath(one.stored.path).parent.name: one for one in analyses}
             by_folder.pop("", None)
@@ -113,6 +119,17 @@ class ForeignResults:
         best = max(fits.values(), default=())
         return [video for video in fits if fits[video] == best]
 
+    def _nearest(self, analyses: list[Analysis], video: Path) -> list[Analysis]:
+        """Keep those that lie nearest to a video, and the copies that were saved elsewhere."""
+        nearness = {one: self._nearness(one, video) for one in analyses}
+        best = max(nearness.values())
+        paths = {one.stored.path for one in analyses if nearness[one] == best} - {""}
+        return [
+            one
+            for one in analyses
+            if nearness[one] == best or (one.num_corrected and one.stored.path in paths)
+        ]
+
     def _nearness(self, analysis: Analysis, video: Path) -> tuple[int, int]:
         """Count the folders that lead to both, then those of one name, as in videos/day1 and out/day1."""
         folders = analysis.file.parent.resolve().parts
@@ -138,12 +155,27 @@ def _each_once(analyses: list[Analysis]) -> list[Analysis]:
     return sorted(kept, key=lambda one: natural_order(one.file))
 
 
-def _preference(analysis: Analysis) -> tuple:
-    """The highest is measured. Names decide, since times change when a study is copied."""
-    stem = analysis.file.stem
-    is_refined = stem.endswith(("filtered", ".analysis"))
-    is_project = analysis.file.suffix.lower() == ".slp" and PREDICTIONS not in stem
-    return not analysis.damage, is_refined, not is_project, natural_order(analysis.file)
+def _ranked(analyses: list[Analysis]) -> list[Analysis]:
+    """Put the one to measure last. Contents and names decide, since times change when a study is copied."""
+    videos = [one.sleap_video for one in analyses if one.sleap_video]
+    longest = max((video.num_analysed for video in videos), default=0)
+
+    def preference(analysis: Analysis) -> tuple:
+        stem, video = analysis.file.stem, analysis.sleap_video
+        is_clip = video is not None and 0 < video.num_analysed < MIN_PROOFREAD_SHARE * longest
+        is_refined = stem.endswith(("filtered", ".analysis"))
+        # Mended tracks leave no mark in a file, but a person has saved it under a name of their own.
+        is_raw = stem.endswith(PREDICTIONS)
+        order = natural_order(analysis.file.with_suffix(""))
+        return not analysis.damage, not is_clip, analysis.num_corrected, is_refined, not is_raw, order
+
+    return sorted(analyses, key=preference)
+
+
+def _why_second(analysis: Analysis, chosen: Analysis) -> str:
+    if analysis.num_corrected:
+        return SECOND if analysis.num_corrected == chosen.num_corrected else OTHER_CORRECTIONS
+    return PROOFREAD if chosen.num_corrected else SECOND
 
 
 def _absent_video(analysis: Analysis) -> tuple[Path, str]:

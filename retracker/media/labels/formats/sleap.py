@@ -122,7 +122,7 @@ def write(path: Path, labels: Iterable[Label], edges: Edges = (), images: Sequen
 
 def packaged_frame(path: Path, dataset: str, frame: int) -> np.ndarray:
     """The pixels of a frame in a package. Raises ValueError if it does not hold that frame."""
-    backend = optional(PACKAGE, path, "SLEAP").io.video_reading.HDF5Video
+    backend = optional(PACKAGE, path, "SLEAP", "io.video_reading").HDF5Video
     try:
         return backend(str(path), dataset=dataset, grayscale=False, keep_open=False).get_frame(frame)
     except DAMAGED as error:
