@@ -69,7 +69,8 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
 def loads(content: bytes, where: str, *, skip_objects: bool = False) -> Any:
     """What ``load`` finds in a pickle or .npy file of that content; ``where`` names it in messages.
 
-    With ``skip_objects``, what is not data is not refused, but replaced by an object that holds nothing.
+    With ``skip_objects``, what is not data is not refused, but replaced by ``...``. An object that was
+    made of a single number, as ruamel.yaml's are, becomes that number.
     """
     with parsing(where):
         file = BytesIO(content)
@@ -160,10 +161,14 @@ class _SkippingUnpickler(_Unpickler):
 
 
 class _Skipped:
-    """Stands for any other class or function, and for what that would make. It drops all that it is given."""
+    """Stands for any other class or function, and for what that would make. It keeps only a number."""
 
-    def __init__(self, *_: Any, **__: Any) -> None:
-        pass
+    stands_for: Any
+
+    def __new__(cls, *arguments: Any, **_: Any) -> _Skipped:
+        skipped = super().__new__(cls)
+        skipped.stands_for = arguments[0] if [*map(type, arguments)] in ([int], [float]) else ...
+        return skipped
 
     def __setstate__(self, state: Any) -> None:
         """Its second argument keeps a pickle from changing the class itself."""
@@ -335,9 +340,9 @@ LEAVES = (bool, int, float, complex, bytes, bytearray, memoryview, type(None))
 def _materialise(value: Any, seen: dict[int, Any]) -> Any:
     """The value with its arrays in place of their stand-ins; ``seen`` preserves shared references."""
     kind = type(value)
-    if kind is str:
-        return _text(value)
-    if kind in LEAVES or value is _Skipped or isinstance(value, np.ndarray | np.generic | _Skipped):
+    if kind in (str, _Skipped):
+        return _text(value) if kind is str else value.stands_for
+    if kind in LEAVES or value is _Skipped or isinstance(value, np.ndarray | np.generic):
         return value
     if kind not in CONTAINERS:
         raise ValueError(f"a {kind.__name__.strip('_')} is no data")

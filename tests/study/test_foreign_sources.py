@@ -135,7 +135,7 @@ def test_a_damaged_pickle_is_named_without_its_folder(folder, content):
         summarise(folder)
 
 
-class Number(float):
+class Number(int):
     """ruamel.yaml reads the numbers of config.yaml as such objects."""
 
 
@@ -157,11 +157,11 @@ class Call:
 
 @pytest.mark.parametrize("protocol", [2, 4, 5])
 def test_the_objects_in_a_pickle_are_passed_over_and_not_run(folder, protocol):
-    fraction = Number(0.95)
-    fraction.width = 4
+    left = Number(CROP[0])
+    left.width = 1
     network = Settings(parts=Names("ab"), path=Path("a"), call=Call(os.mkdir, (str(folder / "ran"),)))
     write(folder / TABLE, IN_CROP)
-    write_metadata(folder / PICKLE, (64, 96), CROP, protocol=protocol, fraction=fraction, network=network)
+    write_metadata(folder / PICKLE, (64, 96), [left, *CROP[1:]], protocol=protocol, network=network)
     assert (tracks_in(folder).tracks[0, 0].tolist(), (folder / "ran").exists()) == (FIRST_NOSE, False)
 
 
