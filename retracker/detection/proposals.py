@@ -24,7 +24,10 @@ def propose(result: VideoTracks, count: int = 5) -> list[int]:
 
 
 def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]:
-    """As ``propose``, for several videos: ``count`` frames in all, in a list for each."""
+    """As ``propose``, for several videos: ``count`` frames in all, in a list for each.
+
+    The videos may have different points. Postures are compared by the names that all of them have.
+    """
     if count < 1:
         raise ValueError(f"count: expected 1 or more frames, got {count}")
     places = [
@@ -36,15 +39,20 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
     chosen: list[list[int]] = [[] for _ in results]
     if not places:
         return chosen
-    points = np.array([as_complex(results[video].tracks[row].numpy()) for video, row in places])
-    doubt = np.array([1 - results[video].confidence[row].numpy() for video, row in places])
     videos, rows = np.array(places).T
+    columns = {video: _guessed_columns(results[video]) for video in np.unique(videos).tolist()}
+    shared = [name for name in columns[videos[0]] if all(name in own for own in columns.values())]
+    points = np.zeros((len(places), len(shared)), complex)
+    left = np.zeros(len(places))  # the doubt that no chosen frame stands for
+    for video, own in columns.items():
+        result, is_own = results[video], videos == video
+        points[is_own] = as_complex(result.tracks.numpy()[rows[is_own]])[:, [own[name] for name in shared]]
+        left[is_own] = ((1 - result.confidence.numpy()[rows[is_own]][:, list(own.values())]) ** 2).mean(1)
     is_same_video = videos[:, None] == videos
     moment = MOMENT * sum(len(result.tracks) for result in results) / count
     is_near = is_same_video * np.exp(-(((rows[:, None] - rows) / moment) ** 2))
     likeness = np.maximum(posture_likeness(points) * np.where(is_same_video, 1, 0.5), is_near)
 
-    left = (doubt**2).mean(1)
     is_free = np.ones(len(places), bool)
     for _ in range(min(count, len(places))):
         best = int(np.where(is_free, left * (likeness @ left), -1).argmax())
@@ -53,6 +61,12 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
         video, row = places[best]
         chosen[video].append(int(frame_numbers(results[video])[row]))
     return [sorted(frames) for frames in chosen]
+
+
+def _guessed_columns(result: VideoTracks) -> dict[str, int]:
+    """By their names, the points that are guessed in any frame, unlike a part that is only labelled."""
+    is_guessed = (result.confidence > ABSENT).any(0).tolist()
+    return {name: n for n, name in enumerate(result.labels) if is_guessed[n]}
 
 
 def posture_likeness(points: np.ndarray) -> Float[np.ndarray, "F F"]:
