@@ -53,10 +53,9 @@ class Worker:
             if session.job.active:
                 raise Conflict("these points are being tracked already")
             segments = session.open_segments(backward=backward)
-            span = session.work.span
-            spreads = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
+            spreads = bool(waiting_points(session))
             if not (segments or spreads):
-                raise Conflict("there is nothing to track: all points are known")
+                raise Conflict("there is nothing to track: all clicked points are known")
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
             session.was_tracked = True
             session.touch(segment.key for segment in segments)
@@ -132,8 +131,10 @@ class Worker:
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
                     yield from check_segments(session, tracked, *self._driver(session, tracked))
-                if spreads and not job.stopped:  # last, since it fails without the detector
-                    finish_detected(session, self._net)
+                if spreads and not job.stopped:
+                    job.begin_pass("spreading corrections", 0)
+                    while not job.stopped and spread_next(session, self._net):
+                        pass
         finally:
             with session.lock:
                 session.touch(segment.key for segment in segments)  # pages have seen only previews
@@ -170,21 +171,6 @@ class SessionVideo(VideoFile):
 
     def timed(self) -> Iterator[TimedFrame]:
         return ((None, frame) for _, frame in self._session.decode(range(self._session.clip.num_frames)))
-
-
-def finish_detected(session: Session, net: nn.Module) -> None:
-    """Spread the corrections of the detected points. Raises UserError if they lack chosen frames."""
-    job, span = session.job, session.work.span
-    job.begin_pass("spreading corrections", 0)
-    while not job.stopped and spread_next(session, net):
-        pass
-    points = session.detected_points()
-    # A part that was added after learning has only its labels.
-    expected = [point for point in points if point.has_track] or points
-    if not job.stopped and not all(point.track["known"][span.start : span.stop].all() for point in expected):
-        raise UserError(
-            "some frames have not been detected: learn or open the points' detector, and apply it"
-        )
 
 
 def frames_spanned(segments: list[Segment]) -> range:

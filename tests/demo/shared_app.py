@@ -1,31 +1,33 @@
-"""One server for all browser tests of a file, with a copy of the clip for each test."""
+"""One server for all browser tests of a file, with a video for each test."""
 
 import socket
 import threading
-from shutil import copyfile
 
 import pytest
 from test_demo_browser import wait
+
+from retracker.media.video import read_video, write_video
 
 NUM_VIDEOS = 24
 
 
 @pytest.fixture(scope="module")
 def served(net, clip, tmp_path_factory):
-    """The address of the server, and the numbers of the videos that no test has used."""
+    """The address of the server."""
     uvicorn = pytest.importorskip("uvicorn")
     from retracker.demo.server import Demo  # noqa: PLC0415 -- needs the optional packages
 
     folder = tmp_path_factory.mktemp("study")
+    frames = read_video(clip)[0]
     for n in range(NUM_VIDEOS):
-        copyfile(clip, folder / f"{n:02}.mp4")
+        write_video(folder / f"{n:02}.mp4", frames.roll(n, -1), fps=8)
     options = {"image_size": None, "max_upload_mb": 1, "write_example": None, "device": "cpu"}
     app = Demo(net=net, hosts=None, clip=None, saved=None, videos=folder, **options).app
     server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
     with socket.create_server(("127.0.0.1", 0)) as listening:
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
         thread.start()
-        yield f"http://127.0.0.1:{listening.getsockname()[1]}/", iter(range(NUM_VIDEOS))
+        yield f"http://127.0.0.1:{listening.getsockname()[1]}/"
         server.should_exit = True
         thread.join(timeout=30)
 
@@ -37,18 +39,19 @@ def language():
 
 @pytest.fixture
 def page(chromium, served, language):
-    """The page, at the step Track of a video without points."""
-    address, unused = served
+    """The page, at the step Track of a video without points. No test may name body parts."""
     errors = []
     with chromium.new_context(viewport={"width": 1440, "height": 800}, locale=language) as context:
         context.set_default_timeout(120_000)  # ms: many tests may share a processor
         context.on("weberror", lambda raised: errors.append(str(raised.error)))
         page = context.new_page()
-        video = page.request.get(f"{address}api/workspace").json()["videos"][next(unused)]
-        page.goto(f"{address}#{video['session']}")
+        key = page.request.get(f"{served}api/workspace").json()["videos"][0]["session"]
+        page.goto(f"{served}#{key}")
         wait(page, '#stage[data-frame="0"]', "body[data-step=label]")
         page.click("#step-track")
         yield page
+        page.close()
+        context.request.delete(f"{served}api/sessions/{key}")  # or a later review would lead to it
     assert errors == []
 
 

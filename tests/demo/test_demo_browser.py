@@ -718,7 +718,8 @@ def test_a_single_video_that_is_being_detected_opens_in_the_review(page, address
     learner["detector"] = {"name": "a.safetensors", "points": ["nose"], "num_frames": 9, "report": None}
     page.route("**/api/workspace", lambda route: route.fulfill(json=study))
     page.route("**/api/detector", lambda route: route.fulfill(json=learner))
-    page.reload()
+    page.goto("about:blank")
+    page.goto(address)
     wait(page, 'body[data-step="review"]', "#video-list li:has-text('tracking, 50 %')")
 
 

@@ -104,7 +104,7 @@ def test_points_are_tracked_beside_detected_ones_whose_detector_is_missing(page,
     give(replace(finished, **first_frames, queries=None, keyframes=None))
     page.ask("PUT", "/span", first=0, last=5)
     page.add(0, [20, 30])
-    assert "have not been detected" in page.track()["error"]
+    assert page.track()["condition"] == "done"
     assert page.ask("GET")["changed"][2]["t"] == list(range(T))
 
 

@@ -3,7 +3,7 @@
 import { Answers } from "./answers.js";
 import { call, download, own, saveProject, use } from "./api.js";
 import { Detector } from "./detector.js";
-import { $ } from "./dom.js";
+import { $, ignoreRepeats } from "./dom.js";
 import { fullFrame } from "./frames.js";
 import { describe, listen } from "./keys.js";
 import { Labelling } from "./labelling.js";
@@ -21,8 +21,10 @@ import { Steps } from "./steps.js";
 import { Strip } from "./strip.js";
 import { Table } from "./table.js";
 import { Tour } from "./tour.js";
+import { TrackButtons } from "./track_buttons.js";
 import { Tracking } from "./tracking.js";
 import { Videos } from "./videos.js";
+import { View } from "./view.js";
 
 const TOAST_MS = 6000;
 const REST_MS = 200; // after which a frame that stays is shown with all its pixels
@@ -38,7 +40,7 @@ let selected = null;
 let isTrailChosen = false;
 let recorded = 0; // frames received; measured curves are stale when it changes
 let starting = false; // the request to track is on its way
-let pending = 0; // requests whose answers bring the page up to date; tracks of an hour take seconds
+const pending = new Set(); // requests whose answers bring the page up to date; tracks of an hour take seconds
 let spreadAt = null; // the state of the work in which the server was last asked to spread corrections
 let isQuestionDue = false; // the review goes on when tracking ends
 let edited = []; // the video of each edit in this step, so that undoing can follow the review back
@@ -173,6 +175,12 @@ const opening = new Opening({
   },
 });
 const { welcome } = opening;
+const trackButtons = new TrackButtons({
+  settle,
+  track: startTracking,
+  detect: () => detector.apply().catch(complain),
+});
+const remembered = new View(() => ({ step: steps.current, t: player.wanted }));
 
 // ---- the video
 
@@ -203,7 +211,6 @@ function show(state, t = 0) {
   tracking.stop();
   [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, t];
   history.replaceState(null, "", `#${state.session}`);
-  memory().session = state.session;
   welcome.close();
   document.title = `${state.name} – ReTracker`;
   $("clip-name").textContent = state.name;
@@ -214,9 +221,7 @@ function show(state, t = 0) {
   span.open(state.num_frames);
   nudge.held = null;
   stage.open(state.width, state.height, state.pixel_aspect);
-  $("fit-first").value = $("fit-last").value = "";
-  for (const [id, property] of Object.entries(SETTINGS)) if (id in state.settings) $(id)[property] = state.settings[id];
-  $("quantity").value ||= "confidence";
+  remembered.open(state);
   isTrailChosen ||= "trail" in state.settings;
   take(state);
   tracking.watch(state.job);
@@ -256,26 +261,23 @@ async function sharpen(picture, t) {
   if (stage.picture === picture) render(full);
 }
 
-// What this browser keeps: a tab that was closed leads back to its video. Some browsers forbid it.
-function memory() {
-  try {
-    return localStorage;
-  } catch {
-    return {};
-  }
+// Wait until the server has all that the user has done, and return its refusals.
+async function settle() {
+  if (document.activeElement.matches("#rows input, input.number")) document.activeElement.blur(); // which makes its edit
+  if (nudge.held) await nudge.end();
+  const outcomes = await Promise.allSettled([...pending, labelling.queue]);
+  return outcomes.filter(({ reason }) => reason).map(({ reason }) => reason.message);
 }
-
-// What a project remembers of the page.
-const SETTINGS = { trail: "value", hidden: "checked", backward: "checked", quantity: "value", against: "value", fit: "value", "fit-first": "value", "fit-last": "value", "plot-large": "checked" };
 
 async function saveAll() {
   if (!clip) return;
-  if (nudge.held) await nudge.end();
-  const settings = Object.fromEntries(Object.entries(SETTINGS).map(([id, property]) => [id, $(id)[property]]));
+  const refusals = await settle();
+  if (labelling.form.isChanged) refusals.push("The names that you are typing are saved once you press Enter");
   try {
-    const complete = await saveProject(settings, $("with-film").checked);
+    const complete = await saveProject(remembered.settings, $("with-film").checked);
     const which = videos.list.length > 1 ? "the videos" : clip.name;
-    toast(complete ? `Saved with ${which}` : `Saved without ${which}: keep them in one folder`);
+    const saved = complete ? `Saved with ${which}` : `Saved without ${which}: keep them in one folder`;
+    toast([saved, ...refusals].join(". "), { bad: refusals.length > 0 });
   } catch (error) {
     complain(error);
   }
@@ -324,8 +326,8 @@ async function change(ask, { isUndo = false } = {}) {
 }
 
 function counted(request) {
-  pending += 1;
-  return request.finally(() => { pending -= 1; });
+  pending.add(request);
+  return request.finally(() => pending.delete(request));
 }
 
 async function catchUp() {
@@ -343,7 +345,7 @@ async function catchUp() {
 async function pollRevision() {
   if (!clip || tracking.active || document.hidden) return;
   const { revision } = await own("GET", `/progress?since=${NO_FRAMES}`);
-  if (revision > work.revision && !tracking.active && !pending) await catchUp();
+  if (revision > work.revision && !tracking.active && !pending.size) await catchUp();
 }
 
 function take(reply) {
@@ -379,13 +381,9 @@ async function moveTo(id, { x, y }, t) {
   if (changed && count > 1 && kind === "tracked" && steps.current !== "review") toast(`${title} is corrected in frame ${t}: Track mends the frames before and after it`);
 }
 
-function awaitsTracking() {
-  return points.list.some((point) => point.kind === "tracked" && point.status(work.span, $("backward").checked).open);
-}
-
 // During a review, the correction of a tracked point is tracked and checked at once.
 function mend() {
-  if (steps.current === "review" && !nudge.held && awaitsTracking()) startTracking();
+  if (steps.current === "review" && !nudge.held && points.toTrack(work.span, $("backward").checked).length) startTracking();
   render();
 }
 
@@ -492,13 +490,12 @@ function select(id, { reveal = false } = {}) {
   render();
 }
 
-async function startTracking() {
-  if (nudge.held) await nudge.end();
-  if (starting || tracking.active || $("track").disabled) return;
+async function startTracking({ backward = $("backward").checked } = {}) {
+  if (starting || tracking.active) return;
   player.pause();
   starting = true;
   try {
-    const progress = await own("POST", "/track", { backward: $("backward").checked, check: $("check").checked || steps.current === "review" });
+    const progress = await own("POST", "/track", { backward, check: $("check").checked || steps.current === "review" });
     tracking.watch(progress);
     if (!tracking.active) { // it was done before the answer came
       tracking.show(progress);
@@ -516,6 +513,7 @@ let saving = false; // a download that is being written
 async function save({ all }) {
   saving = true;
   render();
+  await settle();
   try {
     const drawn = { trail: $("trail").value, hidden: $("hidden").checked };
     await download($("kind").value, { ...drawn, all, measured: measuring.quantity !== "confidence", minConfidence: $("min-confidence").value });
@@ -545,7 +543,7 @@ function render(picture) {
   if (clip && !tracking.active && !starting && !answers.isBusy && !isLabelling()) {
     review.want(work.revision, points);
     spread();
-    if (isQuestionDue && !pending) answers.turn();
+    if (isQuestionDue && !pending.size) answers.turn();
   }
   review.show(points, tracking.active);
   detector.show(tracking.active);
@@ -557,13 +555,8 @@ function render(picture) {
   $("value-title").textContent = column?.title ?? "confidence";
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
-  const tally = tracking.active || !list.length ? null : points.tally(work.span, $("backward").checked);
-  const isQueued = videos.busy.some((video) => video.session === clip?.session) && !list.some((point) => point.hasTrack);
-  $("track").textContent = isQueued ? "Waiting for its tracks …" : tally ? trackWords(tally) : "Track";
-  $("track").disabled = isQueued || !tally?.open;
-  $("track").classList.toggle("primary", !points.areSpreading || awaitsTracking()); // spreading needs no press
-  $("track").hidden = tracking.active;
-  $("cancel").hidden = !tracking.active;
+  const isQueued = videos.busy.some((video) => video.session === clip?.session);
+  trackButtons.show({ points, span: work.span, isTracking: tracking.active, isQueued, hasDetector: Boolean(detector.state.detector) });
   for (const id of ["grid", "backward", "check"]) $(id).disabled = !clip || tracking.active;
   $("undo").disabled = !(work.undo || (steps.current === "review" && edited.length)) || tracking.active;
   $("redo").disabled = !work.redo || tracking.active;
@@ -579,14 +572,6 @@ function render(picture) {
   $("download-all").hidden = videos.list.length < 2;
   $("download-all").disabled = saving;
   $("download").textContent = saving ? "Writing …" : "Download";
-}
-
-function trackWords({ open, lost, gaps }) {
-  const some = (count) => (count === 1 ? "1 point" : `${count} points`);
-  if (open && points.areSpreading && !awaitsTracking()) return "Spreading corrections …";
-  if (open) return `Track ${some(open)}`;
-  if (lost) return `Tracked, ${some(lost)} lost at the end`;
-  return gaps ? `Tracked, ${some(gaps)} with gaps` : "This video is tracked";
 }
 
 // The hint over the frame: what to do next.
@@ -624,11 +609,11 @@ const inMeasuring = (id) => () => {
 
 const KEYS = [
   ["Labelling", [
-    [["h"], "this part is hidden; with Shift the rest of its animal, too", inLabelling((event) => event.repeat || labelling.hide({ wholeAnimal: event.shiftKey }))],
+    [["h"], "this part is hidden; with Shift the rest of its animal, too", inLabelling((event) => labelling.hide({ wholeAnimal: event.shiftKey }))],
     [["Backspace"], "take back the last label", inLabelling(() => labelling.takeBack())],
     [["ArrowUp", "ArrowDown"], "choose another part", inLabelling((_, key) => labelling.choose(key === "ArrowUp" ? -1 : 1))],
     [["Delete"], "remove its label", inLabelling(() => labelling.remove())],
-    [["Enter"], "accept the guesses, or skip the frame", inLabelling((event) => event.repeat || labelling.proceed())],
+    [["Enter"], "accept the guesses, or skip the frame", inLabelling(() => labelling.proceed())],
     [[",", "."], "previous or next frame of the list", inLabelling((_, key) => labelling.inTurn(() => labelling.step(key === "," ? -1 : 1)))],
     [["Escape"], "end drawing the skeleton", inLabelling(() => labelling.cancel())],
   ]],
@@ -645,15 +630,15 @@ const KEYS = [
     [["n"], "name it", () => selected !== null && table.edit(selected)],
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
     [["Enter"], "begin or end moving it", () => measuring.confirm() || (nudge.held ? nudge.end() : hold())],
-    [["y"], "it is right, and so are the circled ones; with Shift all named points", (event) => event.repeat || (event.shiftKey ? confirmFrame() : answers.right())],
-    [["h"], "it really is hidden in this frame; with Shift all parts of the question", (event) => event.repeat || answers.hidden({ all: event.shiftKey })],
+    [["y"], "it is right, and so are the circled ones; with Shift all named points", (event) => (event.shiftKey ? confirmFrame() : answers.right())],
+    [["h"], "it really is hidden in this frame; with Shift all parts of the question", (event) => answers.hidden({ all: event.shiftKey })],
     [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => !isLabelling() && $("wrong").click()],
     [["Backspace"], "in a review, take back the last answer", () => steps.current === "review" && $("undo").click()],
     [["Delete", "Backspace"], "remove it in all frames", () => selected !== null && remove(selected)],
     [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
   ]],
   ["Work", [
-    [["t"], "track", () => !isLabelling() && startTracking()],
+    [["t"], "track", () => !isLabelling() && trackButtons.press()],
     [["e"], "in a review, exchange two animals from this frame on", () => steps.current === "review" && !$("exchange-row").hidden && exchange()],
     [["g"], "add a grid of points", () => !isLabelling() && $("grid").click()],
     [["Control+z"], "undo", (event) => (isLabelling() && !event.shiftKey ? labelling.takeBack() : $(event.shiftKey ? "redo" : "undo").click()), ["Ctrl", "z"]],
@@ -671,6 +656,8 @@ const KEYS = [
 ];
 listen(KEYS, () => clip && !document.querySelector("dialog[open]") && !document.body.classList.contains("empty"));
 describe(KEYS, $("keys-list"));
+// After one press, these mean the next question or part, or undo their own work.
+ignoreRepeats(["right", "occluded", "confirm", "exchange", "label-hidden", "label-next", "track", "cancel"].map($));
 
 // Buttons, sliders and menus give up the focus after use with the pointer, so that keys go to the video.
 let wasClicked = false;
@@ -688,7 +675,6 @@ const clicks = {
   undo: () => undo().catch(complain),
   redo: () => change(() => own("POST", "/redo")),
   clear: () => mayLose(points.list, "Remove all points?") && change(() => own("DELETE", "/points")),
-  track: startTracking,
   cancel: () => own("POST", "/cancel").catch(complain),
   download: () => save({ all: false }),
   "download-this": () => save({ all: false }),
@@ -728,9 +714,11 @@ async function start() {
     $("file").accept += `,${welcome.hello.label_endings}`;
     $("min-confidence").value = welcome.hello.min_confidence;
     $("kind").replaceChildren(...Object.entries(welcome.hello.formats).map(([kind, title]) => new Option(title, kind)));
-    for (const key of [location.hash.slice(1), memory().session, welcome.hello.session].filter(Boolean)) {
-      if (!(await visit(key).then(() => true, gone))) continue;
-      chooseStep();
+    for (const key of [location.hash.slice(1), remembered.lastSession, welcome.hello.session].filter(Boolean)) {
+      const { step, t } = key === remembered.beforeReload.session ? remembered.beforeReload : {};
+      if (!(await visit(key, t).then(() => true, gone))) continue;
+      if (step) steps.go(step);
+      else chooseStep();
       if (welcome.hello.has_remarks) toast("The terminal has remarks on what was opened");
       return;
     }

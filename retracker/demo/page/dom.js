@@ -22,6 +22,14 @@ export function renew(element, data, children) {
   return true;
 }
 
+/** Let a double click on these buttons, or a key that is held on one, count once. */
+export function ignoreRepeats(buttons) {
+  for (const button of buttons) {
+    button.addEventListener("click", (event) => event.detail > 1 && event.stopImmediatePropagation(), true);
+    button.addEventListener("keydown", (event) => event.repeat && event.key === "Enter" && event.preventDefault());
+  }
+}
+
 /** Within a tool's form, Enter finishes the tool and Escape closes it. */
 export function bindFormKeys(form, tool) {
   form.addEventListener("keydown", (event) => {

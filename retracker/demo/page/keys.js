@@ -4,6 +4,7 @@ import { make } from "./dom.js";
 import { textBefore } from "./numbers.js";
 
 const SHOWN = { ArrowLeft: "←", ArrowRight: "→", ArrowUp: "↑", ArrowDown: "↓", " ": "Space", Escape: "Esc", "-": "−" };
+const REPEATING = /^(Arrow.*|[-+,.]|Control\+[zy])$/; // any other key acts once, however long it is held
 // Keys that what has the focus needs itself; all others mean the video.
 const NEEDED = [
   ["input.number", /^([-+.,\d]|Arrow.*|Home|End|Delete|Backspace)$/],
@@ -32,7 +33,8 @@ export function listen(groups, ready) {
     if (types && !(control && key === "s")) return; // also undoing what was typed
     if (!control && NEEDED.some(([kind, needed]) => target.matches(kind) && needed.test(key))) return;
     const pressed = control ? `Control+${key}` : key;
-    if (rows.some(([keys, , act]) => keys.includes(pressed) && act(event, key) !== false)) event.preventDefault();
+    const isSpent = event.repeat && !REPEATING.test(pressed);
+    if (rows.some(([keys, , act]) => keys.includes(pressed) && (isSpent || act(event, key) !== false))) event.preventDefault();
   });
 }
 

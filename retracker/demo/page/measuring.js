@@ -5,7 +5,7 @@ import { Axes } from "./axes.js";
 import { Camera } from "./camera.js";
 import { $ } from "./dom.js";
 import { mayLose } from "./losses.js";
-import { isOfGroups, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
+import { isOfGroups, isRate, MOST_NAMED, Motion, summary, written, writtenExtremes } from "./motion.js";
 import { numberIn } from "./numbers.js";
 import { Plot } from "./plot.js";
 import { Ruler } from "./ruler.js";
@@ -195,7 +195,10 @@ export class Measuring {
 
   savePlot() {
     const points = this.moving.map(({ id }) => id).filter((id) => this.motion.ids.includes(id));
-    return downloadPlot(new URLSearchParams({ points, ...this.plotted }));
+    if (points.length > MOST_NAMED && !isOfGroups(this.quantity)) {
+      this.on.toast(`A saved plot has room for the first ${MOST_NAMED} points. To save another one's curve, select it`);
+    }
+    return downloadPlot(new URLSearchParams({ points: points.slice(0, MOST_NAMED), ...this.plotted }));
   }
 
   // Make an edit; if nothing is plotted yet, plot a quantity that shows its effect.
@@ -358,7 +361,9 @@ export class Measuring {
     const { quantity, motion } = this;
     if (quantity === "confidence" && focus) return `of ${focus.title}, mean ${focus.mean.toFixed(2)}`;
     const line = isOfGroups(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === this.subject);
-    if (!line) return points.map.size && !focus && !isOfGroups(quantity) ? "of all points; select one for its numbers" : "";
+    const isCut = quantity !== "confidence" && lines.length > 0 && lines.length < this.moving.length;
+    const which = isCut ? `the first ${lines.length} of ${this.moving.length}` : "all";
+    if (!line) return points.map.size && !focus && !isOfGroups(quantity) ? `of ${which} points; select one for its numbers` : "";
     const all = summary(line.values);
     if (!all) return `of ${line.name}: not tracked yet`;
     const now = `${line.name}: ${written(motion.at(line.owner, quantity, t), motion.unitOf(quantity))}`;

@@ -2,7 +2,8 @@
 
 import { own } from "./api.js";
 
-const MOST = 12; // curves at once
+export const MOST_NAMED = 12; // curves that a saved plot has. Of more points, a selected one is plotted alone
+const MOST = 100; // curves at once; of a long video, the server sends fewer
 const PAUSE_MS = 700; // between two requests while points are tracked
 const PER_TIME = { speed: "/s", vx: "/s", vy: "/s", angular_velocity: "/s", ax: "/s²", ay: "/s²", acceleration: "/s²" };
 
@@ -27,7 +28,7 @@ export class Motion {
 
   // Ask for what is `plotted` of these points, and for the angles, unless `state` says that they are those known.
   async want(points, selected, plotted, state, tracking) {
-    this.ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
+    this.ids = points.length > MOST_NAMED && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
     const query = new URLSearchParams({ points: this.ids, ...plotted });
     const stamp = `${query} ${state}`;
     if (this.request || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;

@@ -163,9 +163,16 @@ export class Points {
     return pairs.filter(([one, other]) => one && other);
   }
 
-  // How many points are open, have gaps, and are lost.
-  tally(span, backward) {
-    const all = this.list.map((point) => point.status(span, backward));
-    return Object.fromEntries(["open", "gaps", "lost"].map((kind) => [kind, all.filter((one) => one[kind]).length]));
+  // The points that the tracker has yet to track in some frames.
+  toTrack(span, backward) {
+    return this.list.filter((point) => point.kind === "tracked" && point.status(span, backward).open);
+  }
+
+  // Whether there are points of a detector, and frames that have none of them.
+  awaitDetector([first, last]) {
+    const detected = this.list.filter((point) => point.kind === "detected");
+    if (!detected.length || detected.some((point) => !point.status([first, last], false).open)) return false;
+    for (let t = first; t <= last; t += 1) if (!detected.some((point) => point.known(t))) return true;
+    return false;
   }
 }

@@ -50,6 +50,11 @@ export class SchemeForm {
     $("scheme-parts").focus(); // else the letters of the names would act as keys
   }
 
+  // Whether names were typed, and not yet submitted.
+  get isChanged() {
+    return this.isOpen && FIELDS.some((field) => this.names(field) !== this.given[field]);
+  }
+
   // A name from a file may hold a comma.
   names(field) {
     const { value, defaultValue } = $(`scheme-${field}`);

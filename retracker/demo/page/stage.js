@@ -22,12 +22,14 @@ export class Stage {
     this.room = { width: canvas.clientWidth, height: canvas.clientHeight }; // px of the screen
     this.picture = null;
     this.press = null;
+    this.clicked = null; // a press that has ended where it began, until the browser tells whether it repeats a click
     this.hover = null;
     this.fit();
     new ResizeObserver(() => this.measure()).observe(canvas);
     canvas.addEventListener("pointerdown", (event) => this.down(event));
     canvas.addEventListener("pointermove", (event) => this.move(event));
     canvas.addEventListener("pointerup", (event) => this.up(event));
+    canvas.addEventListener("click", (event) => this.click(event));
     canvas.addEventListener("pointercancel", () => this.release());
     canvas.addEventListener("pointerleave", () => this.leave());
     canvas.addEventListener("contextmenu", (event) => event.preventDefault());
@@ -184,6 +186,7 @@ export class Stage {
 
   up(event) {
     const press = this.press;
+    this.clicked = null;
     if (!press) return;
     const dragged = this.dragged;
     this.release();
@@ -193,12 +196,20 @@ export class Stage {
       this.on.correct(press.point.id, dragged, press.t);
     } else if (!press.moved && press.button === 0 && (!press.point || press.isAsking)) {
       const at = { x: event.offsetX, y: event.offsetY };
-      const here = this.toVideo(at);
-      if (this.look.placing || this.look.labelling) this.inside(here) && this.on.place(here, this.pointAt(at), press.t);
-      else if (!this.inside(here)) this.on.select(null);
-      else if (press.shift && this.look.selected !== null) this.on.correct(this.look.selected, here, press.t);
-      else this.on.add(here, press.t);
+      this.clicked = { ...press, at, here: this.toVideo(at) };
     }
+  }
+
+  // The second click of a double click would answer the next question, or label the next part.
+  click(event) {
+    const { clicked } = this;
+    this.clicked = null;
+    if (!clicked || event.detail > 1) return;
+    const { at, here, shift, t } = clicked;
+    if (this.look.placing || this.look.labelling) this.inside(here) && this.on.place(here, this.pointAt(at), t);
+    else if (!this.inside(here)) this.on.select(null);
+    else if (shift && this.look.selected !== null) this.on.correct(this.look.selected, here, t);
+    else this.on.add(here, t);
   }
 
   // A tool that takes drags gets them in place of panning.
