@@ -226,6 +226,12 @@ def test_a_copy_whose_tracks_were_mended_comes_before_the_raw_predictions(folder
     assert distances(folder) == [("mouse1.mp4", "ann", 58)]
 
 
+def test_tracked_predictions_come_before_a_project_without_tracks(folder):
+    write(folder / SLP, PAIR)
+    write(folder / "labels.v001.slp", dict(enumerate(PAIR.values())))
+    assert [animal for _, animal, _ in distances(folder)] == ["ann", "bob"]
+
+
 def test_a_corrected_clip_does_not_displace_the_whole_video(folder):
     write(folder / SLP, ONE)
     labels = proofread([4])

@@ -42,6 +42,7 @@ class PredictedVideo(NamedTuple):
     rows: range = range(0)  # of its table of frames, which hold those of this video
     num_analysed: int = 0  # frames; 0 if that is not known
     num_corrected: int = 0  # instances that a person has placed
+    lacks_tracks: bool = False  # its .slp has none
 
 
 class Identities(Enum):
@@ -68,6 +69,7 @@ def predicted_videos(path: Path) -> list[PredictedVideo]:
         with h5py.File(path, "r") as file:
             frames = file["frames"][()]
             is_predicted = file["instances"]["instance_type"] == PREDICTED
+            lacks_tracks = bool((file["instances"]["track"] < 0).all())
         tracked = _tracked_videos(frames, is_predicted)
     except DAMAGED as error:
         raise _damaged(path, error) from error
@@ -78,7 +80,10 @@ def predicted_videos(path: Path) -> list[PredictedVideo]:
     slp = optional(PACKAGE, path, "SLEAP", "io.slp")
     try:
         videos = slp.read_videos(str(path), open_backend=False)
-        return [one._replace(stored=stored_video(videos[one.number])[0]) for one in tracked]
+        return [
+            one._replace(stored=stored_video(videos[one.number])[0], lacks_tracks=lacks_tracks)
+            for one in tracked
+        ]
     except DAMAGED as error:
         raise _damaged(path, error) from error
 

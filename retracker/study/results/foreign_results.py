@@ -163,11 +163,20 @@ def _ranked(analyses: list[Analysis]) -> list[Analysis]:
     def preference(analysis: Analysis) -> tuple:
         stem, video = analysis.file.stem, analysis.sleap_video
         is_clip = video is not None and 0 < video.num_analysed < MIN_PROOFREAD_SHARE * longest
+        has_tracks = video is None or not video.lacks_tracks
         is_refined = stem.endswith(("filtered", ".analysis"))
         # Mended tracks leave no mark in a file, but a person has saved it under a name of their own.
         is_raw = stem.endswith(PREDICTIONS)
         order = natural_order(analysis.file.with_suffix(""))
-        return not analysis.damage, not is_clip, analysis.num_corrected, is_refined, not is_raw, order
+        return (
+            not analysis.damage,
+            not is_clip,
+            analysis.num_corrected,
+            has_tracks,
+            is_refined,
+            not is_raw,
+            order,
+        )
 
     return sorted(analyses, key=preference)
 
