@@ -3,9 +3,7 @@
 import logging
 import os
 from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
-from tempfile import mkdtemp
 
 from retracker.demo.autosave import Autosave
 from retracker.demo.importing import import_labels
@@ -14,9 +12,10 @@ from retracker.media.files import spare_of
 from retracker.media.labels.formats.project import project_file
 from retracker.study.errors import UserError
 from retracker.study.project.clips import ListedVideo
+from retracker.study.project.pairing import paired
 from retracker.study.project.project_file import DETECTOR, Project
 from retracker.study.project.reviewed import restore_record
-from retracker.study.project.saved_study import copies_of, name_in, results_folder
+from retracker.study.project.saved_study import copies_of, name_at, name_in, results_folder
 from retracker.study.project.session import Session
 from retracker.study.project.sources import MAX_VIDEOS, contents_of
 from retracker.study.project.store import rename_points
@@ -32,18 +31,6 @@ def source_of(project: Path) -> Path | None:
     study = Project(project, project.name).study
     source = project.parent / Path(str(study.get("source"))).name
     return source if study and project_file(source) == project and source.exists() else None
-
-
-def new_home(parent: Path) -> Path:
-    """Make a folder for work that has none: in ``parent``, or else among the temporary files."""
-    name = f"retracker-{datetime.now():%Y%m%d-%H%M%S}"
-    try:
-        (parent / name).mkdir()
-    except FileExistsError:
-        return Path(mkdtemp(prefix=f"{name}-", dir=parent))
-    except OSError:
-        return Path(mkdtemp(prefix=f"{name}-"))
-    return parent / name
 
 
 def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]]:
@@ -140,20 +127,15 @@ def _restore_from_copies(workspace: Workspace, saved: Path) -> list[Session]:
     used = {one for one in workspace.sessions if one.is_used}
     for copy in copies_of(saved):
         with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
-            for video in Project(copy, copy.name).videos():
-                _take_from_copy(workspace, video)
+            _take_from_copy(workspace, Project(copy, copy.name))
     return [one for one in workspace.sessions if one.is_used and one not in used]
 
 
 def _open_study(workspace: Workspace, project: Project) -> list[str]:
     """Give the videos their records, and return the names of those that are missing."""
     workspace.renamed = project.renamed
-    names = {one.video.name for one in workspace.sessions}
     videos, missing = project.videos(), []
-    # Of identical videos, each first gets what was saved under its own name.
-    for video in sorted(videos, key=lambda video: video.video.name not in names):
-        alike = (workspace.sessions[key] for key in workspace.keys_of(video))
-        session = next((one for one in alike if not one.is_used), None) or _list_by_path(workspace, video)
+    for video, session in zip(videos, _sessions_of(workspace, videos), strict=True):
         if len(videos) == 1 and not (video.record.was_opened or video.record.link.key):
             # It only fills the first video's place.
             continue
@@ -169,29 +151,37 @@ def _withhold_labels(workspace: Workspace, saved: Path) -> None:
     """Another program's labels go by name, so a video that has got another's name must not import them."""
     videos = Project(saved, str(saved)).videos()
     by_name = {one.video.name: one for one in workspace.sessions if not one.is_used}
-    for video in videos:
+    present = paired(videos, [one.video for one in workspace.sessions], workspace.home)
+    for video in (videos[n] for n in present):
         successor = by_name.get(video.video.name)
-        if successor and not video.is_of(successor.video.path) and any(workspace.keys_of(video)):
+        if successor and not video.is_of(successor.video.path):
             with suppress(UserError):  # only a video of which nothing is saved imports labels
                 workspace.store.set_link(successor, SetupLink())
 
 
-def _list_by_path(workspace: Workspace, video: Project) -> Session | None:
-    """Add a saved video that lies outside the folder, if it is still there."""
-    path = Path(os.path.normpath(workspace.home / video.video.path))
-    return _list(workspace, path, Path(path.name)) if video.is_of(path) else None
+def _sessions_of(workspace: Workspace, videos: list[Project]) -> list[Session | None]:
+    """Find each saved video's session. One that lies outside the folder is added, if it is still there."""
+    places = {one.video.path.resolve() for one in workspace.sessions}
+    for video in videos:
+        path = Path(os.path.normpath(workspace.home / video.video.path))
+        if path.resolve() not in places and video.is_of(path):
+            places.add(path.resolve())
+            _list(workspace, path, name_at(video, path))
+    sessions = list(workspace.sessions)
+    pairs = paired(videos, [one.video for one in sessions], workspace.home, workspace.results.of)
+    return [sessions[pairs[n]] if n in pairs else None for n in range(len(videos))]
 
 
-def _take_from_copy(workspace: Workspace, video: Project) -> None:
-    alike = [one for one in workspace.sessions if one.video.num_bytes == video.video.bytes]
-    if alike and all(one.is_used for one in alike):
-        return  # without hashing any
-    key = next(workspace.keys_of(video), None)
-    session = workspace.sessions[key] if key else _list_by_path(workspace, video)
-    if session is None or session.is_used:
-        return
-    if video.study:
-        workspace.store.take(session, video)
-    else:
-        video.restore(session)
-    rename_points(session, video.scheme, workspace.scheme)
+def _take_from_copy(workspace: Workspace, project: Project) -> None:
+    # If all videos of a size have work, none of them needs to be read.
+    sizes = {one.video.num_bytes for one in workspace.sessions}
+    full = sizes - {one.video.num_bytes for one in workspace.sessions if not one.is_used}
+    videos = [video for video in project.videos() if video.video.bytes not in full]
+    for video, session in zip(videos, _sessions_of(workspace, videos), strict=True):
+        if session is None or session.is_used:
+            continue
+        if video.study:
+            workspace.store.take(session, video)
+        else:
+            video.restore(session)
+        rename_points(session, video.scheme, workspace.scheme)

@@ -4,7 +4,7 @@ import mimetypes
 import os
 import signal
 from collections.abc import AsyncIterator, Callable
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -42,11 +42,8 @@ from retracker.demo.downloads import (
     write_plot,
 )
 from retracker.demo.edits import EDITS, Edit, set_labels
-from retracker.demo.folders import (
-    new_home,
-    open_folder,
-    source_of,
-)
+from retracker.demo.folders import open_folder, source_of
+from retracker.demo.homes import homes_of, new_home, note_download, remove_unused
 from retracker.demo.middleware import OriginCheck, SaveFirst
 from retracker.demo.opened_points import remark_on_names, remark_on_video
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
@@ -64,16 +61,16 @@ from retracker.demo.uploads import MAX_STEM, file_stem, with_suffix
 from retracker.demo.worker import Worker
 from retracker.demo.workspace import Workspace
 from retracker.media.fitting import TIME
-from retracker.media.folders import VIDEO_ENDINGS, videos_in
+from retracker.media.folders import VIDEO_ENDINGS
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
 from retracker.media.labels.formats.deeplabcut import read_configuration
-from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS, project_file
+from retracker.media.labels.formats.project import PROJECT, SUFFIX, project_file
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
 from retracker.study.batch.states import ResultStates
-from retracker.study.errors import NotFound, UserError, naming
+from retracker.study.errors import Conflict, NotFound, UserError, naming
 from retracker.study.project.clips import SessionClip, jpeg_of, open_clip
 from retracker.study.project.opened_tracks import (
     is_result,
@@ -82,6 +79,7 @@ from retracker.study.project.opened_tracks import (
     read_upload,
     review_json,
 )
+from retracker.study.project.pairing import REPLACED, is_replaced
 from retracker.study.project.project_file import Project
 from retracker.study.project.saved_study import results_folder
 from retracker.study.project.session import Session
@@ -114,6 +112,7 @@ class Demo:
     def __post_init__(self) -> None:
         if self.saved is not None and self.clip is None:
             self.videos = source_of(self.saved)
+        self.on_earlier_work = self._return_to_work()
         with ExitStack() as stack:
             self._open_workspace(stack)
             self.remarks = self._open_first()  # on what could not be opened
@@ -148,13 +147,27 @@ class Demo:
             )
         self.app.add_middleware(OriginCheck, hosts=self.hosts)
 
+    def _return_to_work(self) -> str:
+        """Open the folder that has the later work on the given file, if there is one. Return a remark."""
+        self._origin = self.saved or (self.clip.path if self.clip else None)
+        if self._origin is None or self.save_in is None or self.videos is not None:
+            return ""
+        name, homes = self._origin.name, homes_of(self._origin, self.save_in)
+        self.videos = next((home for home, is_later in homes.items() if is_later), None)
+        if self.videos is not None:
+            return f"going on with your work on {name}; to start again from that file, rename {self.videos}"
+        return f"{name} has changed; your earlier work on it is in {listed(map(str, homes))}" if homes else ""
+
     def _open_workspace(self, stack: ExitStack) -> None:
         folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
         self._folder = Path(stack.enter_context(folder))
         self.project = self.videos and project_file(self.videos)  # to which the work is saved
         if self.project is None and self.save_in is not None:
-            self.project = new_home(self.save_in) / PROJECT
-            stack.callback(self._remove_unused_home, self.project)
+            # Beside a project, its work is found again from any directory.
+            beside = [self.saved.parent] if self.saved and self.clip is None else []
+            made = new_home([*beside, self.save_in], self._origin)
+            self.project = made / PROJECT
+            stack.callback(lambda: remove_unused(made, self._workspace.uploads))
         if self.project:
             stack.enter_context(claimed(self.project))
         home = self.project.parent.resolve() if self.project else self._folder
@@ -168,15 +181,6 @@ class Demo:
         self._batches = Batches(self._workspace)
         self._cameras = Cameras(self._workspace)
         self._worker = Worker(self.net, self.image_size)
-
-    def _remove_unused_home(self, project: Path) -> None:
-        if project.exists():
-            return
-        for upload in self._workspace.uploads:
-            host.remove(upload)
-        for folder in (project.with_name(UPLOADS), project.parent):
-            with suppress(OSError):
-                folder.rmdir()
 
     def _routes(self) -> list[Route | Mount]:
         endpoints: dict[tuple[str, str], Callable] = {  # of one session
@@ -288,9 +292,7 @@ class Demo:
                 open_tracks(session, result, self.saved.name)
                 self._workspace.include_skeleton(session, result.edges)
         elif self.saved is not None:
-            project, folder = Project(self.saved, self.saved.name), self.saved.parent
-            named = [folder / one.video.name for one in project.videos()]  # also in subfolders
-            _, remark = self._workspace.open_project(project, [*named, *videos_in(folder)])
+            _, remark = self._workspace.open_project(Project(self.saved, self.saved.name), self.saved.parent)
         self._autosave = Autosave(self._workspace, self.project) if self.project else None
         return [remark] if remark else []
 
@@ -347,6 +349,8 @@ class Demo:
         """Track all videos, or ``only`` one, with the command's batch."""
         only = request.query_params.get("only")
         sessions = [self._sessions[only]] if only else list(self._sessions)
+        if replaced := next(filter(is_replaced, sessions), None):  # it would get the earlier one's labels
+            raise Conflict(f"{replaced.video.name}: {REPLACED}")
         return self.overview(request, num_started=self._batches.track(sessions))
 
     def download_labels(self, _: Request) -> Response:
@@ -528,6 +532,7 @@ class Demo:
         limit = self.max_upload_mb * 2**20 if body.get("film") is True else 0
         with naming(session.clip.path, session.clip.name):
             path, with_video = await run_in_threadpool(self._workspace.save, body["settings"], limit)
+        await run_in_threadpool(note_download, self._workspace.home, path)
         return send_and_delete(path, session, SUFFIX, {"retracker-film": str(int(with_video))})
 
     async def load_project(self, request: Request) -> Response:

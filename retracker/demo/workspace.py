@@ -20,6 +20,7 @@ from retracker.demo.uploads import MAX_STEM, file_stem, with_suffix
 from retracker.detection.detector import Detector
 from retracker.detection.proposals import propose_among
 from retracker.media.files import replacing
+from retracker.media.folders import videos_in
 from retracker.media.labels.formats.project import UPLOADS
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.records import Edges, listed
@@ -29,16 +30,17 @@ from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import ListedVideo, SessionClip, open_clip
 from retracker.study.project.listing import WorkDone, work_done
 from retracker.study.project.opened_tracks import detected_result
+from retracker.study.project.pairing import is_replaced, paired
 from retracker.study.project.project_file import DETECTOR, Project, write_project
 from retracker.study.project.reviewed import Doubts, ResultWriter, doubts_of
-from retracker.study.project.saved_study import TRACKS
+from retracker.study.project.saved_study import TRACKS, name_at, study_at
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.store import Store, rename_points, without_tracks
 from retracker.study.results.foreign_results import ForeignResults
 from retracker.study.results.output_names import numbered
 from retracker.study.table.other_results import OtherResults
-from retracker.study.table.study_videos import StudyVideo, is_filmed, tracked_videos
+from retracker.study.table.study_videos import StudyVideo, earlier_videos, is_filmed, tracked_videos
 from retracker.visualize.tracks import animal_colours
 
 MAX_SUGGESTED = 200  # frames at once
@@ -150,7 +152,11 @@ class Workspace:
         """Give those of some sessions that are loaded their latest results."""
         self.results.scan()
         for session in sessions:
-            if session.is_loaded and (result := self.results.of(session.video.path)):
+            if (
+                session.is_loaded
+                and (result := self.results.of(session.video.path))
+                and not is_replaced(session)
+            ):
                 adopt(session, result, self.scheme, self.renamed)
 
     def _load(self, session: Session) -> None:
@@ -192,7 +198,10 @@ class Workspace:
         return Doubts(result.contents.doubtful, int(may_touch or result.contents.doubtful != 0))
 
     def study_videos(self) -> dict[str, StudyVideo]:
-        """List the videos by their keys, once their result files have all edits."""
+        """List the videos by their keys, once their result files have all edits.
+
+        Those that others have replaced come last, under the names of their results.
+        """
         sessions = self.sessions.by_key
         with naming(self.results.folder, self.results.folder.name):
             for session in filter(self.has_tracks, sessions.values()):
@@ -208,6 +217,10 @@ class Workspace:
             video = video._replace(failure=video.failure and (failure or self.failure_of(one)))
             if is_filmed(path, self.results):
                 videos[key] = video.with_analysis(foreign.of(path)).with_setup(self.sessions.setups)
+        if self.results.replaced:
+            names = {one.video.path: one.video.name for one in sessions.values()}
+            for video in earlier_videos(names, self.results, study_at(self.results.folder)):
+                videos[video.path.name] = video
         return videos
 
     def other_results(self) -> dict[str, str]:
@@ -337,11 +350,11 @@ class Workspace:
         detector = (self.learner.name, self.detector) if self.learner.number else None
         return write_project(first, settings, limit, others, self.scheme, detector)
 
-    def open_project(self, project: Project, nearby: Sequence[Path] = ()) -> tuple[str, str]:
+    def open_project(self, project: Project, nearby: Path | None = None) -> tuple[str, str]:
         """Open its videos, its scheme and its detector. Returns the first video, and a remark."""
         edited = {(Path(one.video.name).name, one.video.num_bytes) for one in self.sessions if one.edited}
         if len(project.videos()) == 1:  # its own error says more
-            keys, missing = [self._open_video(project, nearby, ())], list[str]()
+            keys, missing = [self._open_video(project, *self._found([project], nearby))], list[str]()
         else:
             keys, missing = self.open_videos(project, nearby)
         if not keys:
@@ -356,25 +369,31 @@ class Workspace:
         }
         return keys[0], "\n\n".join(f"{remark}: {listed(own)}" for remark, own in remarks.items() if own)
 
-    def open_videos(self, project: Project, nearby: Sequence[Path] = ()) -> tuple[list[str], list[str]]:
-        """Open those that are in it, open, or ``nearby``. Returns their keys, and the names of the others."""
+    def open_videos(self, project: Project, nearby: Path | None = None) -> tuple[list[str], list[str]]:
+        """Open those that are in it, open, or in the folder ``nearby``. Return keys, and missing names."""
         videos = project.videos()
         self.sessions.check_room(len(videos))
         keys: list[str] = []
         missing = []
-        for video in videos:
+        for video, found in zip(videos, self._found(videos, nearby), strict=True):
             try:
-                keys.append(self._open_video(video, nearby, keys))
+                keys.append(self._open_video(video, found))
             except MissingVideo:
                 missing.append(video.video_name)
         return keys, missing
 
-    def keys_of(self, video: Project) -> Iterator[str]:
-        """Those of the open videos that are a project's file; a namesake comes before other copies."""
+    def _found(self, videos: Sequence[Project], folder: Path | None) -> list[str | Path | None]:
+        """Find each saved video's own file: the key of an open one, or a path in the ``folder``."""
         sessions = self.sessions.by_key
-        keys = [key for key, one in sessions.items() if one.video.num_bytes == video.video.bytes]
-        keys.sort(key=lambda key: sessions[key].video.name != video.video.name)
-        return (key for key in keys if video.is_of(sessions[key].video.path))
+        keys = sorted(sessions, key=lambda key: sessions[key].edited)
+        names = {path: path.name for path in videos_in(folder)} if folder else {}
+        names |= {folder / one.video.name: one.video.name for one in videos if folder}  # also in subfolders
+        files = [path for path in names if path.is_file()]
+        present = [sessions[key].video for key in keys]
+        present += [ListedVideo(path, names[path], path.stat().st_size) for path in files]
+        places: list[str | Path] = [*keys, *files]
+        pairs = paired(videos, present, self.home)
+        return [places[pairs[n]] if n in pairs else None for n in range(len(videos))]
 
     def open_shared(self, project: Project) -> None:
         """Take a project's scheme and detector."""
@@ -384,17 +403,14 @@ class Workspace:
             if project.detector_name and not project.study:
                 self.learner.open(project.extract_detector(Path(folder)), project.detector_name)
 
-    def _open_video(self, video: Project, nearby: Sequence[Path], used: Sequence[str]) -> str:
+    def _open_video(self, video: Project, found: str | Path | None) -> str:
         """A video that is open and untouched gets the work, rather than being listed twice."""
-        for key in self.keys_of(video):
-            if key not in used and not self.sessions[key].edited:
-                video.restore(self.sessions[key])
-                return key
+        if isinstance(found, str) and not self.sessions[found].edited:
+            video.restore(self.sessions[found])
+            return found
         with self.sessions.new_folder() as folder:
-            name = video.video.name
-            namesakes_first = sorted(nearby, key=lambda path: not f"/{path.as_posix()}".endswith(f"/{name}"))
-            if path := next(filter(video.is_of, namesakes_first), None):
-                clip = open_clip(path.resolve(), name if path.name == Path(name).name else path.name)
+            if isinstance(found, Path):
+                clip = open_clip(found.resolve(), name_at(video, found).as_posix())
             else:
                 path = video.extract_video(folder, (one.video.path for one in self.sessions))
                 clip = self.kept(open_clip(with_suffix(path, video.video_name), video.video_name))

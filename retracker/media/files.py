@@ -140,7 +140,7 @@ def sample_of(path: Path) -> str:
     return _sample(path, (state.st_ino, state.st_size, state.st_mtime_ns))
 
 
-@lru_cache(maxsize=2048)  # videos of equal size are compared with each other's descriptions
+@lru_cache(maxsize=2**14)  # each scan of a folder of results compares them with their videos
 def _sample(path: Path, _version: tuple) -> str:
     pieces = hashlib.sha256()
     step = max(SAMPLE_BYTES, path.stat().st_size // NUM_SAMPLES)

@@ -154,7 +154,7 @@ def test_a_new_video_under_a_former_name_replaces_no_result(run):
 def test_the_result_of_a_video_that_another_has_replaced_is_kept(run):
     before = files()
     Path("study/b.mp4").replace("study/a.mp4")
-    assert rows() == {"a.mp4": 6}
+    assert rows() == {"a.mp4": 6, "a.mp4 (earlier 1)": 4}
     assert run(TRACK) == 0
     assert files() == {name.replace("a_", "a_earlier1_").replace("b_", "a_"): before[name] for name in before}
 
@@ -271,11 +271,6 @@ def test_a_result_that_gives_the_queries_keeps_its_name(run):
     rename("a.mp4 c.mp4")
     assert run("track study/c.mp4 --queries study/tracks/a_tracks.npz --save npz --out study/tracks") == 0
     assert {"a_tracks.npz", "c_tracks.npz"} <= files().keys()
-
-
-def test_a_video_whose_file_has_changed_is_named_as_outdated():
-    film("study/a.mp4", 5)
-    assert notes().startswith("The tracks of a.mp4 are outdated.")
 
 
 def test_without_the_records_results_count_and_an_earlier_one_is_no_animal():

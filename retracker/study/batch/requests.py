@@ -18,6 +18,7 @@ from retracker.study.batch import detecting, measuring, writing
 from retracker.study.batch.corrections import with_earlier_corrections
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.points import Names
+from retracker.study.results.contents import KnownVideo
 from retracker.study.results.inputs import is_live
 from retracker.study.results.output_names import owner_of, place_of, stored_name
 from retracker.study.results.result_files import INDEX, Request, files_named, names_hash
@@ -61,6 +62,7 @@ def request_of(args: TrackOptions, video: str, source: FrameSource) -> Request:
         formats=formats | {INDEX: ""} if source.is_stills else formats,
         inputs=args.inputs,
         stills=source.images if source.is_stills else (),
+        known=KnownVideo("") if source.is_stills or is_live(video) else KnownVideo.at(video),
     )
 
 

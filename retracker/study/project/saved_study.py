@@ -2,20 +2,22 @@
 
 import glob
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
 
 from retracker.detection.detector import Detector
 from retracker.media.extracted_frames import VIDEOS
-from retracker.media.files import folded, sample_of
+from retracker.media.files import folded
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import PROJECT, SUFFIX
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt, present_names
 from retracker.study.project.clips import ListedVideo
 from retracker.study.project.listing import UNUSED, KeyframeRows, WorkDone, work_done
+from retracker.study.project.pairing import paired
 from retracker.study.project.project_file import Project
 from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.reviewed import ResultWriter, is_behind
@@ -23,13 +25,14 @@ from retracker.study.project.session import Session
 from retracker.study.project.sources import contents_of
 from retracker.study.project.store import Store
 from retracker.study.project.stored_work import UNREADABLE
-from retracker.study.results.contents import KnownVideo, moved_videos
+from retracker.study.results.contents import KnownVideo
 from retracker.study.results.following import ENDING, moved_results
 from retracker.study.results.output_names import output_names, owner_of
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import Result, ResultFolder, Stamp, stamp_of
 
 TRACKS = "tracks"
+NEEDS_VIDEO = "its result file lacks the latest edits, which need the video"
 
 
 def update_result(path: Path) -> None:
@@ -68,12 +71,19 @@ def name_in(source: Path, video: Path) -> Path:
     return video.relative_to(root if video.is_relative_to(root) else video.parent)
 
 
+def name_at(saved: Project, video: Path) -> Path:
+    """Name a video outside a study. It keeps the folders in its saved name, which tell namesakes apart."""
+    name = Path(saved.video.name)
+    return name if not name.anchor and video.parts[-len(name.parts) :] == name.parts else Path(video.name)
+
+
 def result_name(video: Path, results: ResultFolder, videos: Iterable[Path]) -> str:
     """Find the name that a video's result has, or that the batch would give it among these videos."""
     if result := results.of(video):
         return result.name
     namesakes = [one for one in videos if one != video and folded(one.stem) == folded(video.stem)]
-    return output_names(list(map(str, [video, *namesakes])), results.folder, results.moved)[0]
+    owners = {one.name: one.path for one in results.replaced} | results.moved  # no video has such a path
+    return output_names(list(map(str, [video, *namesakes])), results.folder, owners)[0]
 
 
 def not_updated(error: Exception) -> str:
@@ -83,27 +93,32 @@ def not_updated(error: Exception) -> str:
 class SavedStudy:
     """The project file of a study. A video is opened only if its result has to be written."""
 
-    def __init__(self, path: Path, project: Project) -> None:
+    def __init__(self, path: Path, project: Project, out: Path) -> None:
         self.project = path
         self._home = path.parent.resolve()
         self.source = self._home / Path(project.study["source"]).name
         self.setups = dict(project.setups)
         self.has_detector = bool(project.detector_name)
-        self._writer = ResultWriter(results_folder(path), project.scheme, project.renamed)
+        self._writer = ResultWriter(out, project.scheme, project.renamed)
         self._store = Store(self._home, self._writer.out)
         self._described = {
             Path(os.path.normpath(self._home / one.video.path)): one for one in project.videos()
         }
         self._by_place = {place.resolve(): one for place, one in self._described.items()}
-        self._by_size: dict[int, list[Path]] = {}
-        for place, one in self._by_place.items():
-            self._by_size.setdefault(one.video.bytes, []).append(place)
+        self._sizes = {one.video.bytes for one in self._described.values()}
+        self._paired: dict[tuple[Path, Stamp], Project | None] = {}  # by the videos as they were then
 
     def videos(self) -> list[Path]:
         """List the videos that the app would open."""
         videos = contents_of(self.source).videos if self.source.exists() else []
         places = {video.resolve() for video in videos}
         return videos + [one for one in self._described if one.is_file() and one.resolve() not in places]
+
+    def name_of(self, video: Path) -> str:
+        """Name a video as the app lists it."""
+        saved = self._described.get(video)
+        is_outside = saved is not None and not video.is_relative_to(self._home)
+        return (name_at(saved, video) if saved and is_outside else name_in(self.source, video)).as_posix()
 
     def record(self, video: Path) -> VideoRecord | None:
         """Find a video's record: by its path, or by its contents if it has moved."""
@@ -113,22 +128,46 @@ class SavedStudy:
         return found.record if found else None
 
     def _moved_to(self, video: Path) -> Project | None:
-        alike = ((place, self._by_place[place]) for place in self._by_size.get(video.stat().st_size, ()))
-        left = {place: one for place, one in alike if one.is_of(video) and not one.is_of(place)}
-        if len(left) > 1:  # identical videos get their records in the way that they get their results
-            known = {place: KnownVideo(str(place), video.stat().st_size, sample_of(video)) for place in left}
-            moved = moved_videos(known, [*self.videos(), video])
-            left = {place: left[place] for place, present in moved.items() if present.samefile(video)}
-        return next(iter(left.values()), None)
+        if video.stat().st_size not in self._sizes:
+            return None
+        if (key := (video.resolve(), stamp_of(video))) not in self._paired:
+            self._paired |= self._pair(video)
+        return self._paired[key]
+
+    def _pair(self, video: Path) -> dict[tuple[Path, Stamp], Project | None]:
+        """Give the records to the study's videos and to this one, as the app's next start will."""
+        paths = {one.resolve(): one for one in [*self.videos(), video]}.values()
+        videos = [ListedVideo(one, self.name_of(one), one.stat().st_size) for one in paths]
+        results = ResultFolder(self._writer.out)
+        results.find_videos(paths)
+        saved = list(self._described.values())
+        found = {index: saved[n] for n, index in paired(saved, videos, self._home, results.of).items()}
+        return {(one.resolve(), stamp_of(one)): found.get(index) for index, one in enumerate(paths)}
 
     def records(self, videos: Iterable[Path]) -> dict[Path, VideoRecord | None]:
         """Describe videos as the app's next start will: one that was closed or missing is in a copy."""
-        records = {video: self.record(video) for video in videos}
+        return self._with_copies(SavedStudy.record, videos)
+
+    def records_of_absent(self, videos: Iterable[KnownVideo]) -> dict[KnownVideo, VideoRecord | None]:
+        """Find the latest records of videos that are not there, by their contents."""
+        return self._with_copies(SavedStudy._record_of_absent, videos)
+
+    def _record_of_absent(self, video: KnownVideo) -> VideoRecord | None:
+        candidates = filter(None, chain([self._by_place.get(Path(video.place))], self._described.values()))
+        contents = video.num_bytes, video.sample
+        return next(
+            (one.record for one in candidates if (one.video.bytes, one.video.sample) == contents), None
+        )
+
+    def _with_copies[Key](
+        self, find: Callable[[SavedStudy, Key], VideoRecord | None], videos: Iterable[Key]
+    ) -> dict[Key, VideoRecord | None]:
+        records = {video: find(self, video) for video in videos}
         for path in copies_of(self.project):
             if lacking := [video for video in records if records[video] is None]:
                 with suppress(*UNREADABLE):  # a damaged copy does not cost the table
-                    copy = SavedStudy(path, Project(path, str(path)))
-                    records |= {video: copy.record(video) for video in lacking}
+                    copy = SavedStudy(path, Project(path, str(path)), self._writer.out)
+                    records |= {video: find(copy, video) for video in lacking}
                     self.setups = copy.setups | self.setups
         return records
 
@@ -157,7 +196,7 @@ class SavedStudy:
         if not self.is_behind(video, result):
             return ""
         if not video.exists():
-            raise ValueError(f"{video.name}: its result file lacks the latest edits, which need the video")
+            raise ValueError(f"{video.name}: {NEEDS_VIDEO}")
         try:
             session = self._session(video, self.record(video))
             had_exchanges = bool(session.work.exchanges)
@@ -184,6 +223,6 @@ class SavedStudy:
 def _read(path: Path, _version: tuple[Stamp, int]) -> SavedStudy | None:
     project = Project(path, str(path))
     try:
-        return SavedStudy(path, project) if project.study else None
+        return SavedStudy(path, project, results_folder(path)) if project.study else None
     except UNREADABLE as error:
         raise ValueError(f"{path}: is damaged") from error

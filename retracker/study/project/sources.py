@@ -22,6 +22,7 @@ from retracker.media.labels.records import Label, LabelledVideo, Provenance, Sto
 from retracker.media.labels.resolving import resolve_all
 from retracker.media.labels.videos import placed_labels, wanted_video
 from retracker.study.project.scheme import Scheme
+from retracker.study.results.inputs import recordings_below
 
 MAX_VIDEOS = 2000  # that the app opens
 
@@ -44,7 +45,7 @@ def scheme_of(config: deeplabcut.Configuration) -> Scheme:
 
 def contents_of(source: Path) -> Source:
     if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
-        return Source(list(islice(videos_below(source), MAX_VIDEOS + 1)), {}, Scheme(), {}, [])
+        return Source(list(islice(recordings_below(source), MAX_VIDEOS + 1)), {}, Scheme(), {}, [])
     config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
     has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
     file = read_label_file(source, LabelledVideo(None)) if has_labels else None

@@ -1,14 +1,17 @@
 """Knowing a video by its contents, whatever it is called at present."""
 
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from contextlib import suppress
+from functools import lru_cache
+from hashlib import sha256
 from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
 
-from retracker.media.files import sample_of
+from retracker.media.files import NUM_SAMPLES, open_npz, sample_of
+from retracker.media.folders import is_result, pictures_named
 from retracker.media.series import natural_order
 from retracker.media.video import has_packets_of_one_size
 
@@ -19,6 +22,18 @@ class KnownVideo(NamedTuple):
     place: str  # its real path when it was last seen; empty if that is not known
     num_bytes: int | None = None  # None: it is no file, or the result is too old to say
     sample: str = ""  # results of release 0.7.0 and downloads have only the size
+    num_images: int = 0  # if its frames are image files, those that the sample was taken from
+
+    @staticmethod
+    def at(place: str) -> KnownVideo:
+        """Describe a file, or the frames of a folder or a pattern."""
+        num_bytes = _size_of(place)
+        num_images = len(_frames_at(place)) if num_bytes is None else 0
+        return KnownVideo(place, num_bytes, _sample_of(place, num_images), num_images)
+
+    @property
+    def has_contents(self) -> bool:
+        return self.num_bytes is not None or bool(self.sample)
 
     def contradicts(self, other: KnownVideo) -> bool:
         pairs = (self.num_bytes, other.num_bytes), (self.sample, other.sample)
@@ -29,7 +44,30 @@ class KnownVideo(NamedTuple):
 
     def has_other_contents(self, file: str | Path) -> bool:
         """Tell whether a file is known not to be this video. That is not known of a missing one."""
-        return self.has_other_size(file) or (bool(self.sample) and _sample_of(file) not in ("", self.sample))
+        if self.has_other_size(file):
+            return True
+        return bool(self.sample) and _sample_of(file, self.num_images) not in ("", self.sample)
+
+    def is_at(self, file: str | Path) -> bool:
+        """Tell whether a file is known to be this video."""
+        if self.sample:
+            return not self.has_other_size(file) and _sample_of(file, self.num_images) == self.sample
+        return self.num_bytes is not None and _size_of(file) == self.num_bytes
+
+
+def stated_video(file: Path) -> KnownVideo:
+    """Read what an .npz says of the contents of its video."""
+    with suppress(OSError):
+        state = file.stat()
+        return _stated_video(file.absolute(), (state.st_ino, state.st_size, state.st_mtime_ns))
+    return KnownVideo("")
+
+
+@lru_cache(maxsize=2**14)  # if a video has moved, the results are listed again before and after renaming
+def _stated_video(file: Path, _version: tuple) -> KnownVideo:
+    with suppress(ValueError), open_npz(file, "tracks") as arrays:
+        return KnownVideo("", int(arrays["video_bytes"]), str(arrays.get("video_sample", "")))
+    return KnownVideo("")
 
 
 def moved_videos[Key](known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -> dict[Key, Path]:
@@ -47,9 +85,10 @@ def moved_videos[Key](known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -
         if one.num_bytes is not None:
             keys.setdefault(one, key)
 
-    stayed = {one for one in keys if _has_stayed(one, by_size[one.num_bytes])}
+    num_known = Counter(one.num_bytes for one in keys)
+    stayed = {one for one in keys if _has_stayed(one, by_size[one.num_bytes], num_known[one.num_bytes])}
     lost = [one for one in keys if one not in stayed]
-    lost.sort(key=lambda one: [natural_order(Path(part)) for part in Path(one.place).parts])
+    lost.sort(key=lambda one: path_order(one.place))
     sizes = {one.num_bytes for one in lost}
     present = [KnownVideo(place, size, _sample_of(place)) for size in sizes for place in by_size[size]]
     taken = {one.place for one in stayed}
@@ -58,9 +97,14 @@ def moved_videos[Key](known: Mapping[Key, KnownVideo], videos: Iterable[Path]) -
     return {keys[one]: paths[place] for one, place in pairs.items()}
 
 
-def _has_stayed(one: KnownVideo, of_its_size: list[str]) -> bool:
-    """Most videos differ in their size, and reading them all would keep the first page waiting."""
-    has_rivals = any(place != one.place for place in of_its_size)
+def path_order(path: str | Path) -> list:
+    """The key that sorts paths as people do, folder by folder."""
+    return [natural_order(Path(part)) for part in Path(path).parts]
+
+
+def _has_stayed(one: KnownVideo, of_its_size: list[str], num_known: int) -> bool:
+    """Most videos differ in their size, so that no other could get this one's result or its place."""
+    has_rivals = num_known > 1 or any(place != one.place for place in of_its_size)
     return _size_of(one.place) == one.num_bytes and not (has_rivals and one.has_other_contents(one.place))
 
 
@@ -111,7 +155,18 @@ def _size_of(file: str | Path) -> int | None:
     return None
 
 
-def _sample_of(file: str | Path) -> str:
+def _sample_of(place: str | Path, num_images: int = 0) -> str:
+    """Frames that were added to the first ``num_images`` make no other video, as a time lapse grows."""
     with suppress(OSError):
-        return sample_of(Path(file))
+        if not num_images:
+            return sample_of(Path(place))
+        if frames := _frames_at(place)[:num_images]:
+            samples = map(sample_of, frames[:: -max(1, num_images // NUM_SAMPLES)])
+            return sha256("".join(samples).encode()).hexdigest()
     return ""
+
+
+def _frames_at(place: str | Path) -> list[Path]:
+    with suppress(OSError):
+        return [image for image in pictures_named(place) if not is_result(image)]
+    return []

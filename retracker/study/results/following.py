@@ -1,19 +1,20 @@
-"""Results follow their videos when these are renamed or moved."""
+"""Results follow their videos when these are renamed or moved, and make way when they are replaced."""
 
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from functools import lru_cache
 from pathlib import Path
+from typing import NamedTuple
 
-from retracker.media.files import folded, lock_file, open_npz
+from retracker.media.files import folded, lock_file
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.records import listed
 from retracker.shell import say
-from retracker.study.results.contents import KnownVideo, moved_videos
+from retracker.study.results.contents import KnownVideo, moved_videos, stated_video
 from retracker.study.results.output_names import (
     HIDDEN,
+    earlier_number,
     output_names,
     owner_of,
     possible_names,
@@ -25,6 +26,13 @@ from retracker.study.results.result_files import ResultFiles, files_named, only_
 ENDING = "_tracks.npz"
 ALL_NAMES = "."  # a lock that is no result's
 WAITING = "_renaming"  # ends the name of a result that makes way for another, until it gets its own
+
+
+class Changes(NamedTuple):
+    """What has become of the videos of some results, by the results' names."""
+
+    moved: dict[str, Path]  # with their present videos
+    replaced: list[str]  # another video has the place of theirs, which is not found
 
 
 def names_of_results(out: Path) -> list[str]:
@@ -40,20 +48,11 @@ def is_earlier(file: Path) -> bool:
 
 
 def known_video(file: Path) -> KnownVideo:
-    """Read which video an .npz is of. Its record knows the latest place."""
-    place = owner_of(file.parent, file.name.removesuffix(ENDING)) or ""
-    with suppress(OSError):
-        state = file.stat()
-        version = state.st_ino, state.st_size, state.st_mtime_ns
-        return _stated_video(file.absolute(), version)._replace(place=place)
-    return KnownVideo(place)
-
-
-@lru_cache(maxsize=2**14)  # if a video has moved, the results are listed again before and after renaming
-def _stated_video(file: Path, _version: tuple) -> KnownVideo:
-    with suppress(ValueError), open_npz(file, "tracks") as arrays:
-        return KnownVideo("", int(arrays["video_bytes"]), str(arrays.get("video_sample", "")))
-    return KnownVideo("")
+    """Read which video an .npz is of. Its record knows the latest place, and speaks for the other formats."""
+    name, video = file.name.removesuffix(ENDING), stated_video(file)
+    if not video.sample and name != file.name:
+        video = files_named(file.parent, name).video
+    return video._replace(place=owner_of(file.parent, name) or "")
 
 
 def planned_names(
@@ -61,11 +60,12 @@ def planned_names(
 ) -> list[str]:
     """As ``output_names``, once results have followed these videos, and some others that are not tracked."""
     files = [*map(Path, videos), *others]
-    if moved := moved_results(out, files):
+    changes = _changes(out, files)
+    if any(changes):
         for remark in _follow(out, files, inputs):
             say(remark)
-        moved = moved_results(out, files)
-    return output_names(videos, out, moved)
+        changes = _changes(out, files)
+    return output_names(videos, out, changes.moved)
 
 
 def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
@@ -73,34 +73,77 @@ def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
 
     It is looked for among these videos, and then in the folder that it was in.
     """
+    return _changes(out, videos).moved
+
+
+def _changes(out: Path, videos: Iterable[Path]) -> Changes:
+    """Only these videos, and those that results have followed, are read to see whether they are new."""
     files = {name: out / f"{name}{ENDING}" for name in names_of_results(out)}
     latest_first = sorted(files, key=lambda name: _time_of(files[name]), reverse=True)
     known = {name: known_video(files[name]) for name in latest_first}
+    records = sorted(record.stem for record in out.glob(f"{HIDDEN}/*.json") if record.stem not in files)
+    tables = {name: one for name in records if (one := known_video(out / f"{name}{ENDING}")).has_contents}
     candidates = list(videos)
-    for folder in sorted({Path(one.place).parent for one in known.values() if os.path.isabs(one.place)}):
+    given = {os.path.realpath(video): video for video in reversed(candidates)}
+    for folder in sorted({Path(one.place).parent for one in (known | tables).values() if one.place}):
         with suppress(OSError):
-            candidates += videos_in(folder)
-    return moved_videos(known, candidates)
+            candidates += videos_in(folder) if folder.is_absolute() else []
+
+    # Files without an .npz come second, as they may be what an interrupted renaming has moved so far.
+    moved = moved_videos(known, candidates)
+    if tables:
+        taken = set(moved.values())
+        others = moved_videos(known | tables, candidates)
+        moved |= {name: video for name, video in others.items() if name in tables and video not in taken}
+    known |= tables
+    on_the_move = {known[name] for name in moved}
+    staying = {name: one for name, one in known.items() if one not in on_the_move}
+    aside = {name: one for name, one in staying.items() if earlier_number(name, one.place)}
+    places = {*given, *map(os.path.realpath, moved.values())}
+    asked = {name: one for name, one in staying.items() if name not in aside and one.place in places}
+    replaced = [name for name, one in asked.items() if one.has_other_contents(one.place)]
+
+    # A video that is back at its place takes back its result.
+    held = {one.place for name, one in asked.items() if name not in replaced}
+    for name, one in aside.items():
+        if one.place in given and one.place not in held and one.is_at(one.place):
+            moved[name] = given[one.place]
+            held.add(one.place)
+    return Changes(moved, replaced)
 
 
 def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> list[str]:
-    """Name the results of moved videos after them, and return remarks on that and on each failure.
+    """Name the results of moved videos after them, move those of replaced ones aside, and return remarks.
 
     The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
     ``moved_results`` goes on finding its video.
     """
-    return _follow(out, videos, inputs) if moved_results(out, videos) else []
+    return _follow(out, videos, inputs) if any(_changes(out, videos)) else []
 
 
 def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> list[str]:
     """The jobs of a cluster start together, so each looks at the results again when its turn has come."""
     try:
         with only_writer(out, ALL_NAMES):
-            moved = moved_results(out, videos)
+            moved, replaced = _changes(out, videos)
+            remarks = _make_way(out, [name for name in replaced if _may_follow(out, name, None, inputs)])
             followers = {name: one for name, one in moved.items() if _may_follow(out, name, one, inputs)}
-            return _rename_all(out, followers, _new_names(out, followers, moved, videos))
+            return remarks + _rename_all(out, followers, _new_names(out, followers, moved, videos))
     except OSError as error:
         return [f"could not rename the results in {out} after their videos ({_cause_of(error)})"]
+
+
+def _make_way(out: Path, names: Iterable[str]) -> list[str]:
+    """Rename the results of replaced videos, with their records, and return remarks on that."""
+    kept, failures = [], []
+    for name in sorted(names):
+        earlier = files_named(out, name).earlier_name()
+        try:
+            _rename(out, name, earlier)
+            kept.append(f"{name}_tracks as {earlier}_tracks")
+        except OSError as error:
+            failures.append(f"{name}_tracks is of an earlier video, and keeps its name ({_cause_of(error)})")
+    return [f"kept the results of earlier videos of the same name: {listed(kept)}"] * bool(kept) + failures
 
 
 def _step_aside(out: Path, names: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
@@ -149,17 +192,18 @@ def _rename_all(out: Path, videos: Mapping[str, Path], names: Mapping[str, str])
     return remarks
 
 
-def _may_follow(out: Path, name: str, video: Path, inputs: Collection[Path]) -> bool:
+def _may_follow(out: Path, name: str, video: Path | None, inputs: Collection[Path]) -> bool:
     """A file without a record may be the user's own, unless it is named after the video that it states."""
     files = files_named(out, name)
     places = {os.path.realpath(files.path(kind)) for kind in files.existing()}
     if not places.isdisjoint(map(os.path.realpath, inputs)):
         return False
-    if "npz" in files.written:
+    if "npz" in files.written or "npz" not in files.existing():
         return True
-    owner = owner_of(out, name)
-    fitting = [*possible_names(owner), *possible_names(str(video))] if owner else []
-    return name.removesuffix(WAITING) in fitting
+    if not (owner := owner_of(out, name)):
+        return False
+    fitting = [*possible_names(owner), *possible_names(str(video or owner))]
+    return name.removesuffix(WAITING) in fitting or bool(earlier_number(name, owner))
 
 
 def _new_names(

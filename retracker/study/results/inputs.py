@@ -3,7 +3,7 @@
 import glob
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,10 +17,13 @@ from retracker.media.folders import (
     videos_in,
 )
 from retracker.media.image import TiffPages, count_pages, is_tiff
+from retracker.media.labels.formats.project import PROJECT, UPLOADS
 from retracker.media.series import find_series, natural_order, pattern_of
 from retracker.media.sources import FrameSource, ImageFiles, Retimed, Window, open_frames
 from retracker.sample import SAMPLE_VIDEO
 from retracker.shell import say
+
+HOMES = f"retracker-{'[0-9]' * 8}-*"  # the folders that the app makes for work that has none
 
 
 class Video(NamedTuple):
@@ -57,6 +60,15 @@ def videos_named(words: Sequence[str]) -> list[Video]:
     return [_as_video(group) for group in groups.values()]
 
 
+def recordings_below(folder: Path) -> Iterator[Path]:
+    """Yield the videos at any depth, without the copies that the app keeps for its work on a subfolder."""
+    for video in videos_below(folder):
+        home = video.parent.parent
+        is_upload = video.parent.name == UPLOADS and folder in home.parents
+        if not (is_upload and (home.match(HOMES) or (home / PROJECT).is_file())):
+            yield video
+
+
 def is_live(video: str) -> bool:
     """Whether this names a camera or a stream, not a file."""
     return (video.isdecimal() and not Path(video).exists()) or "://" in video
@@ -74,7 +86,7 @@ def _expand(word: str) -> list[str]:
         return [str(file) for file in files if is_picture(file) or is_video(file)] or [word]
     videos = _with_broken_links(videos_in(path), path.iterdir()) if path.is_dir() else []
     if path.is_dir() and not videos and not pictures_in(path):
-        videos = list(videos_below(path))
+        videos = list(recordings_below(path))
     if not videos:
         return [word]
     has_frames = not all(map(is_result, pictures_in(path)))

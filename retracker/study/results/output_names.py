@@ -77,6 +77,12 @@ def other_names(video: str) -> list[str]:
     return [first, *others[1:], *others[:1]]
 
 
+def earlier_number(name: str, video: str) -> int:
+    """Tell the number under which a video's result has made way for that of a later one; 0 if it has not."""
+    ending = re.fullmatch(r".+_earlier(\d+)", name)
+    return int(ending[1]) if ending and name not in possible_names(video) else 0
+
+
 def record_of(out: Path, name: str) -> Path:
     """The file that says whose results have this name, and what they hold."""
     return out / HIDDEN / f"{name}.json"

@@ -32,10 +32,12 @@ from retracker.media.track_formats import TRACK_FORMATS
 from retracker.media.tracked_images import INDEX_ENDING
 from retracker.shell import Stop, say
 from retracker.study.results import output_names
+from retracker.study.results.contents import KnownVideo, stated_video
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.results.reviewed_files import Review, read_review, unreviewed_path
 
-RECORD_VERSION = 1
+RECORD_VERSION = 2
+READABLE_RECORDS = (1, RECORD_VERSION)  # the first does not say what the video contains
 UNKNOWN_RUN = "?"
 POLL_S = 0.5
 WRITER_POLL_S = 0.01
@@ -100,6 +102,7 @@ class Request:
     stills: Sequence[Path] = ()
     uncorrected_run: str = ""
     tracked_as: str = ""  # what the run's hash calls the video
+    known: KnownVideo = KnownVideo("")  # the video's contents; those of a camera or of stills are not known
 
 
 def names_hash(files: Sequence[Path]) -> str:
@@ -122,13 +125,22 @@ class ResultFiles:
         self.written: dict[str, Written] = {}  # by format, in the order in which they were written
         self._made_from: dict[str, str] = {}  # by format, its options when the .npz was read
         self.tracked_as = request.tracked_as  # the video's path when it was first tracked
+        self._video = KnownVideo("")  # as the record has it
         self._record = output_names.record_of(request.out, name)
         with suppress(OSError, ValueError, LookupError, TypeError):  # then nothing is known, and all is kept
             record = json.loads(self._record.read_bytes())
             self.tracked_as = self.tracked_as or record.get("tracked_as", record["source"])
-            for kind, entry in record["files"].items() if record["version"] == RECORD_VERSION else ():
+            for kind, entry in record["files"].items() if record["version"] in READABLE_RECORDS else ():
                 if self.path(kind).is_file():
                     self.written[kind] = Written(**entry | {"contents": self._contents(entry["contents"])})
+            if self.written and (video := record.get("video")):
+                self._video = KnownVideo("", video["bytes"], str(video["sample"]), int(video["images"]))
+
+    @property
+    def video(self) -> KnownVideo:
+        """The contents of the video that these files are of, as far as the .npz or the record says."""
+        stated = stated_video(self.path("npz"))
+        return stated if stated.sample or not self._video.has_contents else self._video
 
     def _contents(self, stored: dict[str, Any]) -> Contents:
         """Read a record's entry. Up to release 0.5.0, only the arrays tell that a detector had keyframes."""
@@ -205,9 +217,10 @@ class ResultFiles:
     def obstacle(self) -> str:
         """Why the run cannot have this name; empty if it can."""
         owner = output_names.owner_of(self.request.out, self.name)
-        if owner not in (None, output_names.UNKNOWN, output_names.place_of(self.request.video)):
+        is_elsewhere = owner not in (None, output_names.UNKNOWN, output_names.place_of(self.request.video))
+        if is_elsewhere or (self.request.known.has_contents and self.video.has_other_contents(owner or "")):
             return f"{self.name}_tracks is the result of another video"
-        for kind in (*self.missing(), *self._of_other_stills):
+        for kind in (*self.missing(), *self._of_other_frames):
             path = self.path(kind)
             if not path.is_file() or self.is_unchanged(kind):
                 continue
@@ -219,7 +232,7 @@ class ResultFiles:
 
     def worth_keeping(self, contents: Contents) -> list[str]:
         """The formats whose present files hold, or may hold, something that these contents lack."""
-        kept = list(self._of_other_stills)
+        kept = list(self._of_other_frames)
         for kind in self.missing():
             if kind in kept or not self.path(kind).is_file():
                 continue
@@ -252,7 +265,7 @@ class ResultFiles:
     def take_over(self, other: ResultFiles, kinds: Collection[str]) -> None:
         """Make some files of another name those of this name and video. Raises OSError if that fails."""
         self.written |= other.written
-        self.tracked_as = other.tracked_as
+        self.tracked_as, self._video = other.tracked_as, other.video
         self._write_record()
         if other.name != self.name:
             other.move_to(self.name, kinds)
@@ -260,6 +273,8 @@ class ResultFiles:
     def restate(self, video: Path) -> None:
         """Write a video's present path into the .npz, for whoever is given only that. Raises OSError."""
         path, written = self.path("npz"), self.written.get("npz")
+        if not path.is_file():
+            return
         is_unchanged = self.is_unchanged("npz")
         self._write_record()  # with the former place, or the result would seem to have followed already
         try:
@@ -283,14 +298,25 @@ class ResultFiles:
         self._record.unlink(missing_ok=True)
 
     def earlier_name(self) -> str:
-        """Choose an unused name for files that are moved aside."""
-        names = (f"{self.name}_earlier{number}" for number in count(1))
-        return next(name for name in names if not any(self.path(kind, name).exists() for kind in ENDINGS))
+        """Choose an unused name for files that are moved aside, or the one that an interrupted move has."""
+
+        def is_free(name: str) -> bool:
+            there = files_named(self.request.out, name)
+            kinds = [kind for kind in ENDINGS if there.path(kind).exists()]
+            is_begun = there.video.has_contents and there.video == self.video and bool(there.written)
+            return not kinds or (is_begun and set(kinds).isdisjoint(self.existing()))
+
+        return next(filter(is_free, (f"{self.name}_earlier{number}" for number in count(1))))
 
     @cached_property
-    def _of_other_stills(self) -> list[str]:
-        """The formats, asked for or not, whose frames are not the first of this run's stills."""
+    def _of_other_frames(self) -> list[str]:
+        """The formats, asked for or not, that may be of another video, or of other stills than this run's."""
+        request = self.request
         earlier = {kind: written.contents for kind, written in self.written.items()}
+        if request.known.has_contents and not self.video.has_contents:  # as in a record of version 1
+            origins = {contents.uncorrected_run or contents.run for contents in earlier.values()}
+            if (request.uncorrected_run or request.run) not in origins:
+                return list(earlier)
         lengths = {contents.num_frames for contents in earlier.values()}
         hashes = {length: stills_hash(self.request.stills[:length]) for length in lengths}
         return [kind for kind, contents in earlier.items() if contents.stills != hashes[contents.num_frames]]
@@ -317,6 +343,7 @@ class ResultFiles:
     def record(self, kind: str, contents: Contents) -> None:
         """Note a file that has just been written."""
         options = self._made_from.get(kind) or self._options(kind)
+        self._video = self.request.known if self.request.known.has_contents else self.video
         self.written[kind] = Written(
             contents=contents, options=options, fingerprint=fingerprint([self.path(kind)])
         )
@@ -335,6 +362,8 @@ class ResultFiles:
         files = {kind: asdict(written) for kind, written in self.written.items()}
         record = {"version": RECORD_VERSION, "source": source, "files": files}
         record |= {"tracked_as": self.tracked_as} if self.tracked_as not in ("", source) else {}
+        if (video := self._video).has_contents:
+            record["video"] = {"bytes": video.num_bytes, "sample": video.sample, "images": video.num_images}
         with replacing(self._record, durable=True) as partial:
             partial.write_text(json.dumps(record, indent=1), encoding="utf-8")
 

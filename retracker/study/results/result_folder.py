@@ -22,7 +22,7 @@ from retracker.media.folders import is_video
 from retracker.media.track_files import read_point_names
 from retracker.study.results.contents import KnownVideo
 from retracker.study.results.following import ENDING, known_video, moved_results, names_of_results
-from retracker.study.results.output_names import HIDDEN, record_of, stored_name
+from retracker.study.results.output_names import HIDDEN, earlier_number, record_of, stored_name
 from retracker.study.results.result_files import UNKNOWN_RUN, Contents, ResultFiles, files_named
 from retracker.study.results.reviewed_files import Review, read_review, unreviewed_path
 
@@ -70,6 +70,16 @@ class Result(NamedTuple):
         return bool(self.tracked_as)
 
     @property
+    def earlier_number(self) -> int:
+        """The number under which it has made way for the result of a later video; 0 if it has not."""
+        return earlier_number(self.name, self.video.place)
+
+    def is_of_replaced_video(self) -> bool:
+        """Whether another video has taken the path of its own, which has not come back there."""
+        known = self.video
+        return not known.is_at(known.place) if self.earlier_number else known.has_other_contents(known.place)
+
+    @property
     def origin(self) -> str:
         """What its run is without keyframes: the video, the detector and the options."""
         return self.contents.uncorrected_run or self.contents.run
@@ -103,6 +113,7 @@ class ResultFolder:
         self.journals: set[str] = set()  # the runs that were begun, and not finished
         self.by_video: dict[str, Result] = {}  # by its path, seen from the folder
         self.moved: dict[str, Path] = {}  # by their names, the videos of results that have not followed them
+        self.replaced: list[Result] = []  # of videos that are not found, and whose paths others have taken
         self._failures: dict[str, tuple[int, str]] = {}  # the size that the video had, and the cause
         self._lock = Lock()
         self._scanned: object = None
@@ -118,6 +129,14 @@ class ResultFolder:
     def of(self, video: Path) -> Result | None:
         """Return a video's result as of the last scan."""
         return self.by_video.get(self._stored_name(video)) if self.by_video else None
+
+    def earlier_results(self, videos: Iterable[Path]) -> list[Result]:
+        """List one result for each replaced video, unless it is one of these videos under another name."""
+        present = {result.video._replace(place="") for result in filter(None, map(self.of, videos))}
+        # The path in a file that was copied in may lead to a mere namesake of its video.
+        own = (one for one in self.replaced if one.is_recorded or one.earlier_number)
+        by_contents = {one.video._replace(place=""): one for one in own}
+        return [one for contents, one in by_contents.items() if contents not in present]
 
     def failure_of(self, video: Path) -> str:
         """Say why the last attempt to track this file has failed; empty if it has not."""
@@ -148,24 +167,26 @@ class ResultFolder:
             self._results = {
                 key: self._results.get(key) or Result.among(files_named(self.folder, key[0])) for key in keys
             }
-            self.by_video = self._by_video(list(filter(None, self._results.values())))
+            self.by_video, self.replaced = self._by_video(filter(None, self._results.values()))
             self.journals = {state.parent.name for state in hidden.glob("*/state.zip")}
             self._failures = _read_failures(hidden)
 
-    def _by_video(self, results: list[Result]) -> dict[str, Result]:
-        """Of a video's several results, the latest finished one of its present contents counts."""
+    def _by_video(self, results: Iterable[Result]) -> tuple[dict[str, Result], list[Result]]:
+        """Of a video's several results, the latest finished one counts. Those of replaced videos go apart."""
 
-        def video_of(result: Result) -> Path | str:
-            found = self.moved.get(result.name)  # another result may have taken the name since
-            return found if found and not result.video.has_other_size(found) else result.video.place
+        def rank(one: Result) -> tuple[bool, ...]:
+            return one.name in self.moved, not one.earlier_number, one.contents.is_finished, one.is_recorded
 
-        def rank(result: Result) -> tuple[bool, ...]:
-            fits = not result.video.has_other_size(video_of(result))
-            return fits, result.name in self.moved, result.contents.is_finished, result.is_recorded
-
-        return {
-            self._stored_name(video): one for one in sorted(results, key=rank) if (video := video_of(one))
-        }
+        by_video, replaced = {}, []
+        for result in sorted(results, key=rank):
+            known, found = result.video, self.moved.get(result.name)
+            if found and not known.has_other_contents(found):  # another result may have taken the name since
+                by_video[self._stored_name(found)] = result
+            elif result.is_of_replaced_video():
+                replaced.append(result)
+            elif known.place:
+                by_video[self._stored_name(known.place)] = result
+        return by_video, replaced
 
 
 def _contents_of(arrays: NpzFile, *, is_detected: bool) -> Contents:

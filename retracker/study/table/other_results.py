@@ -1,7 +1,7 @@
 """The results below a folder that no video of its study has, and why they get no row."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,12 +18,13 @@ from retracker.study.results.reviewed_files import UNREVIEWED
 class OtherResults:
     """Tells the results of some videos from all the others."""
 
-    def __init__(self, results: ResultFolder, videos: Iterable[Path]) -> None:
+    def __init__(self, results: ResultFolder, videos: Collection[Path]) -> None:
         self._out = results.folder.resolve()
         used = list(filter(None, map(results.of, videos)))
+        self._by_place = {result.video.place: result.video for result in used}
+        used += results.earlier_results(videos)
         self._used = {result.path.resolve() for result in used}
         self._samples = {result.video.sample for result in used} - {""}
-        self._sizes = {result.video.place: result.video.num_bytes for result in used}
 
     def below(self, folder: Path) -> dict[str, Path]:
         """List them by their paths within the folder."""
@@ -56,11 +57,11 @@ class OtherResults:
         video = known_video(file)
         if video.sample in self._samples:
             return True
-        if video.place not in self._sizes:
+        if (measured := self._by_place.get(video.place)) is None or measured.contradicts(video):
             return False
         # The path of a file that was copied in may lead to a namesake of its video.
         is_recorded = "npz" in files_named(file.parent, file.name.removesuffix(ENDING)).written
-        return is_recorded or self._sizes[video.place] == video.num_bytes
+        return is_recorded or measured.num_bytes == video.num_bytes
 
 
 def videos_of(files: Iterable[Path], videos: Iterable[Path]) -> set[Path]:

@@ -6,16 +6,15 @@ from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
-from retracker.media.folders import videos_below
 from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
-from retracker.media.series import natural_order
 from retracker.results import TrackResult, read_tracks
 from retracker.study.batch.states import ResultStates, State
 from retracker.study.project.listing import UNUSED, WorkDone
-from retracker.study.project.records import VideoRecord
-from retracker.study.project.reviewed import restore_record, were_removed
+from retracker.study.project.records import VideoRecord, edits_hash
+from retracker.study.project.reviewed import is_behind, restore_record, were_removed
 from retracker.study.project.saved_study import (
+    NEEDS_VIDEO,
     SavedStudy,
     name_in,
     result_name,
@@ -24,8 +23,12 @@ from retracker.study.project.saved_study import (
 )
 from retracker.study.project.sources import contents_of
 from retracker.study.results.analyses import Analysis
+from retracker.study.results.contents import path_order
 from retracker.study.results.foreign_results import ForeignResults
-from retracker.study.results.result_folder import ResultFolder
+from retracker.study.results.inputs import recordings_below
+from retracker.study.results.output_names import earlier_number
+from retracker.study.results.result_files import files_named
+from retracker.study.results.result_folder import Result, ResultFolder
 from retracker.study.setup.setups import NO_SETUP, Setup
 from retracker.study.table.other_results import OtherResults, videos_of
 
@@ -78,10 +81,10 @@ class StudyVideo(NamedTuple):
         if failure or result is None or were_removed(record, result):
             cause = failure or results.failure_of(path)
             return StudyVideo(name, path, None, is_finished=False, failure=cause, record=record)
-        detected = record.detected if record else 0
-        is_finished = detected == 1 or (result.contents.is_finished if result.contents.run else not detected)
-        is_outdated = result.video.has_other_contents(path) or results.state_of(path, done) is not State.DONE
-        return StudyVideo(name, path, result.path, is_finished, "", record, is_outdated=is_outdated)
+        is_outdated = results.state_of(path, done) is not State.DONE
+        return StudyVideo(
+            name, path, result.path, _is_whole(result, record), "", record, is_outdated=is_outdated
+        )
 
 
 def study_videos(folder: Path) -> list[StudyVideo]:
@@ -97,13 +100,16 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     else:
         source, listed = folder, [] if out == folder else contents_of(folder).videos
     with closing(ResultStates(out, "tiny", "cpu")) as results:
-        present = listed or list(videos_below(folder))
+        present = listed or list(recordings_below(folder))
         results.find_videos(present)
         if study and study.has_detector:
             results.open_detector()
-        names = {video: name_in(source, video).as_posix() for video in present if is_filmed(video, results)}
-        has_videos = bool(study and listed and names) or any(map(results.of, listed))
+        names = {video: _name_of(video, source, study) for video in present if is_filmed(video, results)}
+        replaced = {result.video.place for result in results.replaced}
+        has_results = any(results.of(video) or os.path.realpath(video) in replaced for video in listed)
+        has_videos = bool(study and listed and names) or has_results
         videos = _reviewed(names if has_videos else _named_by_results(results, study), results, study)
+    earlier = earlier_videos({video.path: video.name for video in videos}, results, study)
     loose = _loose_results(folder, videos, results, has_videos=has_videos)
 
     # The results of other programs go to the videos that have none of ours.
@@ -119,7 +125,45 @@ def study_videos(folder: Path) -> list[StudyVideo]:
         videos.append(StudyVideo.without_result(name, analysis.file).with_analysis(analysis))
     for name, cause in foreign.left_out(has_videos=has_videos).items():
         loose.append(StudyVideo.without_result(name, root / name, cause))
-    return videos + loose
+    return videos + earlier + loose
+
+
+def earlier_videos(
+    names: Mapping[Path, str], results: ResultFolder, study: SavedStudy | None
+) -> list[StudyVideo]:
+    """List the results of the videos that others have replaced, as "day.mp4 (earlier 1)" for "day.mp4"."""
+    earlier = results.earlier_results(names)
+    by_place = {os.path.realpath(video): name for video, name in names.items()} if earlier else {}
+    records = study.records_of_absent([one.video for one in earlier]) if study else {}
+    videos = []
+    for result in earlier:
+        record = records.get(result.video)
+        if were_removed(record, result):
+            continue
+        name = _earlier_name(result, by_place.get(result.video.place))
+        video = StudyVideo(name, result.path, result.path, _is_whole(result, record), "", record)
+        if is_behind(record, edits_hash(record), result, ()):
+            video = video._replace(result=None, failure=NEEDS_VIDEO)
+        videos.append(video.with_setup(study.setups if study else {}))
+    return sorted(videos, key=lambda video: path_order(video.name))
+
+
+def _earlier_name(result: Result, successor: str | None) -> str:
+    """A result that has yet to make way gets the number that it will have then."""
+    if successor is None:
+        return result.path.name
+    number = result.earlier_number
+    number = number or earlier_number(files_named(result.path.parent, result.name).earlier_name(), successor)
+    return f"{successor} (earlier {number})"
+
+
+def _name_of(video: Path, source: Path, study: SavedStudy | None) -> str:
+    return study.name_of(video) if study else name_in(source, video).as_posix()
+
+
+def _is_whole(result: Result, record: VideoRecord | None) -> bool:
+    detected = record.detected if record else 0
+    return detected == 1 or (result.contents.is_finished if result.contents.run else not detected)
 
 
 def results_in(folder: Path) -> Path:
@@ -191,6 +235,6 @@ def _named_by_results(results: ResultFolder, study: SavedStudy | None) -> dict[P
     """Name the videos that the results are of. A file that was put there by hand keeps its own name."""
     sources = [source for source, result in results.by_video.items() if study or result.is_recorded]
     videos = [Path(os.path.normpath(results.folder.resolve() / source)) for source in sources]
-    videos.sort(key=lambda video: [natural_order(Path(part)) for part in video.parts])
+    videos.sort(key=path_order)
     depth = len(os.path.commonprefix([video.parent.parts for video in videos]))
     return {video: "/".join(video.parts[depth:]) for video in videos}
