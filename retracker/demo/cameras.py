@@ -33,6 +33,10 @@ SAME_SHAPE = 0.01  # a smaller copy's sides are rounded
 TITLES = {
     "fps": "frame rate",
     "min_confidence": "cut-off",
+    "body_parts": "parts of the body",
+    "body_ends": "ends of the body",
+    "darts": "whether the animal darts",
+    "num_animals": "number of animals",
 }  # of the fields that the user knows by other names
 
 Json = Mapping[str, Any]
@@ -258,7 +262,9 @@ def _changed(setup: Setup, changes: Json, link: SetupLink, session: Session) -> 
         given = placed_setup(given, link.placement(setup, clip.size[0]).inverse(), aspect)
         drawn = iter(given.zones)
         merged = [
-            zone_entries(setup.zones[zone["index"]]) | {"name": zone.get("name")}
+            zone_entries(setup.zones[zone["index"]])
+            | {"name": zone.get("name")}
+            | {key: zone[key] for key in zone.keys() & {"hides"}}
             if _is_kept(zone)
             else zone_entries(next(drawn))
             for zone in zones

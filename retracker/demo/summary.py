@@ -23,9 +23,9 @@ from retracker.media.video import read_frames
 from retracker.study.errors import NotFound, UserError, naming
 from retracker.study.project.session import Session
 from retracker.study.project.spreading import waiting_points
-from retracker.study.setup.entries import zone_entries
+from retracker.study.setup.entries import setup_entries, zone_entries
 from retracker.study.setup.links import SetupLink
-from retracker.study.setup.setups import Setup
+from retracker.study.setup.setups import NO_SETUP, Setup, taking
 from retracker.study.table.animal_paths import AnimalPath
 from retracker.study.table.recordings import Recording
 from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
@@ -36,6 +36,7 @@ from retracker.visualize.tracks import animal_colours
 ARENA_PX = 360  # the longer side of the image below a path
 MAX_TABLES = 16  # whose visits and positions can be downloaded: each tab may show another
 MAX_JUMPS = 100  # of a video, that the page leads to
+OF_THE_ANIMALS = ("body_parts", "body_ends", "darts", "num_animals", "trial")
 
 
 class Known(NamedTuple):
@@ -91,6 +92,7 @@ class SummaryRoutes:
                             self._workspace.sessions.by_key[key]
                         )  # which stores what is found
                     placed = setup_of(video, setups)
+                    message["stated"] = _stated(key, video, placed.setup)  # it may be why measuring fails
                     known = self._measure_video(table, key, video, placed)
                     table.add(video.name, video, placed, known.measured)
                     sessions += [key] * len(known.measured.rows)
@@ -112,6 +114,7 @@ class SummaryRoutes:
             ],
             "sessions": sessions,
             "notes": summary.notes + remarks,
+            "doubts": {note: doubt for doubt, note in table.notes.on_doubts().items()},
             "csv": summary.text,
             "positions": f"api/workspace/summary/{key}/positions",
             "visits": f"api/workspace/summary/{key}/visits",
@@ -128,8 +131,9 @@ class SummaryRoutes:
         )
         known = self._known.get(key)
         if known is None or known.inputs != inputs:
-            measured, recording, followed = table.measure(video.name, video, placed)
+            measured, (recording, _, followed) = table.measure(video.name, video, placed)
             drawing = _drawing(recording, followed) | {"jumps": measured.oddities.jumps[:MAX_JUMPS]}
+            drawing |= {"doubts": measured.oddities.doubts, "landmarks": measured.oddities.landmarks}
             known = self._known[key] = Known(inputs, measured, drawing)
         return known
 
@@ -175,6 +179,14 @@ def _without_link(video: StudyVideo) -> StudyVideo:
     return video._replace(record=video.record and replace(video.record, link=SetupLink()))
 
 
+def _stated(key: str, video: StudyVideo, setup: Setup) -> Json:
+    """Describe what a video's setup says to settle its numbers. Videos of one ``camera`` share that."""
+    entries = setup_entries(taking(NO_SETUP, OF_THE_ANIMALS, setup))
+    entries["zones"] = [{"name": zone.name, "hides": zone.hides} for zone in setup.zones]
+    camera = (video.record and video.record.link.key) or key
+    return {"session": key, "name": video.name, "camera": camera, "entries": entries}
+
+
 def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
     """Describe a video's paths and zones. The paths are in square pixels."""
     size = recording.tracks.size or (ARENA_PX, ARENA_PX)
@@ -184,7 +196,7 @@ def _drawing(recording: Recording, followed: dict[str, AnimalPath]) -> Json:
         "size": size,
         "pixel_aspect": recording.scale.pixel_aspect,
         "first": frame_numbers(recording.tracks)[recording.rows][0],
-        "parts": list(dict.fromkeys(part for parts in recording.animals.values() for part in parts)),
+        "parts": recording.parts,
         "is_placed": recording.is_placed,
         "zones": list(map(zone_entries, recording.setup.zones)),
         "arena": recording.setup.arena and zone_entries(recording.setup.arena),

@@ -53,12 +53,12 @@ def test_rows_that_measure_different_places_are_named():
 
 
 def test_a_jump_adds_no_distance_and_is_counted():
-    row = row_of(with_jump(num_hidden=10))
+    row = row_of(with_jump(num_hidden=10), Setup(darts=False))
     assert (row["leaps"], row["distance_px"], row["mean_speed_px_per_s"]) == pytest.approx((1, 4 * 88, 100))
 
 
 def test_a_note_names_the_frame_of_a_jump():
-    assert "jumps in a.mp4 at frame 50." in notes_of(with_jump(num_hidden=10))
+    assert "jumps in a.mp4 at frame 50." in notes_of(with_jump(num_hidden=10), Setup(darts=False))
 
 
 def test_a_jump_between_two_labels_is_the_animals_own():

@@ -59,8 +59,10 @@ def test_a_number_sign_in_a_name_is_no_comment(tmp_path, text, name, newline):
     assert read_setup(tmp_path / "setup.yaml").zones == (Circle(name, (1, 2), 3),)
 
 
-def test_a_file_of_version_1_is_read(tmp_path):
-    text = "version: 1\nvideo: day1.mp4\nvideo_sample: 09279c96\nscale: {pixels: 5, length: 1, unit: cm}\n"
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_file_of_an_earlier_version_is_read(tmp_path, version):
+    text = f"version: {version}\n"
+    text += "video: day1.mp4\nvideo_sample: 09279c96\nscale: {pixels: 5, length: 1, unit: cm}\n"
     (tmp_path / "setup.yaml").write_text(text)
     expected = Setup(scale=Scale(unit_per_px=0.2, unit="cm"), video="day1.mp4", video_sample="09279c96")
     assert read_setup(tmp_path / "setup.yaml") == expected
@@ -101,7 +103,7 @@ MISTAKES = {
     "zones:\n\t- name: a": "line 2",
     "scale: {length: 1, unit: cm}": "pixels, or its two ends",
     "video_height: 9\nbackground: AAAA": "background: is damaged",
-    "version: 3": "newer",
+    "version: 4": "newer",
 }
 
 

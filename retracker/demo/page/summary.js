@@ -2,6 +2,7 @@
 
 import { call, stream } from "./api.js";
 import { $, counted, make } from "./dom.js";
+import { Statements } from "./statements.js";
 import { drawZone } from "./zones.js";
 
 const MOST_ROWS = 2000; // that are shown; the download has all
@@ -19,6 +20,8 @@ export class Summary {
     this.figures = new Map(); // by their sessions
     this.order = { heading: null, sign: 1 };
     this.request = null;
+    this.statements = new Statements({ changed: () => this.measure(), failed: (error) => this.say(error) });
+    $("summary-jumps").after(this.statements.element);
     for (const id of ["summary-open", "download-summary"]) {
       $(id).addEventListener("click", () => {
         $("summary").showModal();
@@ -38,6 +41,7 @@ export class Summary {
     this.request = new AbortController();
     const { signal } = this.request;
     this.figures.clear();
+    this.statements.clear();
     for (const id of ["summary-table", "summary-paths", "summary-notes", "summary-jumps"]) $(id).replaceChildren();
     for (const id of DOWNLOADS) $(id).disabled = true;
     Object.assign($("summary-bar"), { hidden: false, value: 0 });
@@ -52,6 +56,11 @@ export class Summary {
       $("summary-notes").textContent = error.message;
     }
     $("summary-bar").hidden = true;
+    this.statements.show();
+  }
+
+  say(error) {
+    $("summary-notes").prepend(make("p", {}, error.message));
   }
 
   take(message) {
@@ -59,11 +68,13 @@ export class Summary {
     if (message.rows) {
       this.table = message;
       for (const id of DOWNLOADS) $(id).disabled = false;
-      $("summary-notes").replaceChildren(...message.notes.map((note) => make("p", {}, note)));
+      const noteOf = (note) => make("p", {}, note, ...this.statements.settling(message.doubts[note]));
+      $("summary-notes").replaceChildren(...message.notes.map(noteOf));
       this.show();
       return;
     }
-    const { done, total, video } = message;
+    const { done, total, video, stated } = message;
+    if (stated) this.statements.add(stated, video);
     $("summary-bar").value = done / total;
     $("summary-status").textContent = `Measured ${done} of ${counted(total, "video")}`;
     if (!video) return;
@@ -78,7 +89,7 @@ export class Summary {
     const press = () =>
       call("POST", `api/sessions/${session}/camera/confirm`).then(
         () => this.measure(),
-        (error) => $("summary-notes").prepend(make("p", {}, error.message)),
+        (error) => this.say(error),
       );
     const title = "The setup could not be placed here. Confirm it if it is right as it is shown.";
     return make("button", { className: "primary", title, press }, "Setup is right");

@@ -44,7 +44,8 @@ def setup_entries(setup: Setup) -> Entries:
 
 
 def zone_entries(zone: Zone) -> Entries:
-    return {key: value for key, value in asdict(zone).items() if key != "may_cross" or value}
+    entries = {key: value for key, value in asdict(zone).items() if value is not None}
+    return {key: value for key, value in entries.items() if key != "may_cross" or value}
 
 
 def plain_key(text: str) -> str:
@@ -123,6 +124,10 @@ def _positions(value: Any) -> list[tuple[float, float]]:
     return list(map(_position, _list(value)))
 
 
+def _names(value: Any) -> list[str]:
+    return list(map(_text, _list(value)))
+
+
 def _scale(value: Any) -> Scale:
     fields = _fields(value, ("pixels", "ends", "length", "unit", "pixel_aspect"), ("length", "unit"))
     length, aspect = _read(fields, "length", number_from), _read(fields, "pixel_aspect", _positive, 1.0)
@@ -156,15 +161,17 @@ def _axes(value: Any) -> Axes:
 
 
 def _shape(value: Any, name: str = "") -> Zone:
-    fields = _fields(value, ("name", "corners", "centre", "radius", "may_cross"), () if name else ("name",))
+    known = ("name", "corners", "centre", "radius", "may_cross")
+    fields = _fields(value, known) if name else _fields(value, (*known, "hides"), ("name",))
+    hides = _read(fields, "hides", _switch)
     name = _read(fields, "name", _text, name)
-    shape = fields.keys() - {"name", "may_cross"}
+    shape = fields.keys() - {"name", "may_cross", "hides"}
     if shape == {"corners"}:
         may_cross = _read(fields, "may_cross", _switch, default=False)
-        return Polygon(name, _read(fields, "corners", _positions), may_cross=may_cross)
+        return Polygon(name, _read(fields, "corners", _positions), may_cross=may_cross, hides=hides)
     if shape != {"centre", "radius"}:
         raise ValueError(f"{name}: expected either corners, or a centre and a radius")
-    return Circle(name, _read(fields, "centre", _position), _read(fields, "radius", number_from))
+    return Circle(name, _read(fields, "centre", _position), _read(fields, "radius", number_from), hides=hides)
 
 
 def _trial(value: Any) -> Trial:
@@ -201,6 +208,10 @@ ENTRIES = {  # in the order of a file
     "trial": Entry(_trial, _trial_entries),
     "rest": Entry(_rest, asdict),
     "min_confidence": Entry(number_from),
+    "body_parts": Entry(_names, list),
+    "body_ends": Entry(_names, list),
+    "darts": Entry(_switch),
+    "num_animals": Entry(_count),
     "follows_camera": Entry(_switch),
     "video": Entry(lambda value: _text(value).replace("\\", "/"), os.fspath),
     "video_sample": Entry(_text),

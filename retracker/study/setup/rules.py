@@ -1,8 +1,10 @@
-"""The rules that a setup may state: when the trial is, and what counts as rest."""
+"""The rules that a setup may state: when the trial is, what counts as rest, and what the animals are."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from math import inf
-from numbers import Real
+from numbers import Integral, Real
+from unicodedata import normalize
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,6 +50,25 @@ def checked_confidence(cut_off: float | int) -> float:
     if not (_is_number(cut_off) and 0 <= cut_off <= 1):
         raise ValueError(f"min_confidence: expected a number from 0 to 1, got {cut_off!r}")
     return float(cut_off)
+
+
+def checked_parts(names: Iterable[str], entry: str) -> tuple[str, ...]:
+    """Give each of some body parts once, in the spelling by which the table knows it."""
+    given = list(names)
+    if isinstance(names, str) or not all(isinstance(name, str) and name for name in given):
+        raise ValueError(f"{entry}: expected a list of the names of points, got {names!r:.60}")
+    return tuple(dict.fromkeys(normalize("NFC", name) for name in given))
+
+
+def checked_num_animals(count: object) -> int:
+    if not (isinstance(count, Integral) and _is_number(count) and int(count) > 0):
+        raise ValueError(f"num_animals: expected a whole number of 1 or more, got {count!r}")
+    return int(count)
+
+
+def check_switch(value: object, entry: str) -> None:
+    if not isinstance(value, bool | None):
+        raise ValueError(f"{entry}: expected True or False, got {value!r:.40}")
 
 
 def _is_number(value: object) -> bool:

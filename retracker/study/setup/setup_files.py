@@ -17,7 +17,7 @@ from retracker.study.setup.entries import number_from, plain_key, setup_entries,
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setups import OF_ITS_VIDEO, Setup
 
-VERSION = 2
+VERSION = 3
 MAX_BYTES = 2**21
 SAMPLE_DIGITS = 16
 HEADING = "# A setup for retracker measure --setup. Positions are [x, y] in pixels of the video.\n"

@@ -8,7 +8,14 @@ from os import PathLike
 from retracker.media.timing import check_fps
 from retracker.media.units import Axes, Scale, checked_smoothing
 from retracker.study.setup.placements import IDENTITY, UNPLACED, Finding, Placement, Similarity
-from retracker.study.setup.rules import Rest, Trial, checked_confidence
+from retracker.study.setup.rules import (
+    Rest,
+    Trial,
+    check_switch,
+    checked_confidence,
+    checked_num_animals,
+    checked_parts,
+)
 from retracker.study.setup.zones import Zone, checked_zones
 
 IN_PIXELS = (
@@ -36,6 +43,10 @@ class Setup:
         rest: If given, each row has the time at rest.
         min_confidence: The likelihood below which a position of DeepLabCut or SLEAP counts as not seen. The
             default is 0.6.
+        body_parts: The names of the points that make an animal's body. Others, such as objects, are ignored.
+        body_ends: The names of the two points between which its middle lies.
+        darts: Whether a jump of the whole body is the animal's own move, and adds to its distance.
+        num_animals: How many animals each video shows. If it has more tracks, these are joined.
         follows_camera: Whether the setup is placed in each video by matching its background. The scale then
             follows a camera that has moved, and the arena, the zones and the axes follow the box.
         video: The video that the pixels of this setup are of. The default is one that looks like most others.
@@ -53,6 +64,10 @@ class Setup:
     trial: Trial | None = None
     rest: Rest | None = None
     min_confidence: float | int | None = None
+    body_parts: Sequence[str] = ()
+    body_ends: Sequence[str] = ()
+    darts: bool | None = None
+    num_animals: int | None = None
     follows_camera: bool = True
     video: str | PathLike | None = None
     video_sample: str | None = None
@@ -67,6 +82,13 @@ class Setup:
             check_fps(self.fps)
         if self.min_confidence is not None:
             checked_confidence(self.min_confidence)
+        object.__setattr__(self, "body_parts", checked_parts(self.body_parts, "body_parts"))
+        object.__setattr__(self, "body_ends", checked_parts(self.body_ends, "body_ends"))
+        if len(self.body_ends) not in (0, 2):
+            raise ValueError(f"body_ends: expected two different points, got {', '.join(self.body_ends)}")
+        check_switch(self.darts, "darts")
+        if self.num_animals is not None:
+            object.__setattr__(self, "num_animals", checked_num_animals(self.num_animals))
         if self.background is not None and self.video_height is None:
             raise ValueError("background: expected video_height, too")
 

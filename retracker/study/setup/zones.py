@@ -12,6 +12,7 @@ import numpy as np
 from jaxtyping import Complex, Float
 
 from retracker.study.setup.placements import Similarity
+from retracker.study.setup.rules import check_switch
 
 SLACK = 0.03  # of a polygon's radius, by which its sides may overlap
 CIRCLE_CORNERS = 24  # of its outline
@@ -26,11 +27,14 @@ class Polygon:
         name: What the table calls it.
         corners: Three or more positions (x, y) in pixels of the video, in their order along the border.
         may_cross: Whether sides that cross are accepted. They mostly come of corners in the wrong order.
+        hides: Whether an animal that vanishes at this zone is in it, as under a lid. If that is not stated,
+            the table leaves out the numbers that depend on it.
     """
 
     name: str
     corners: Sequence[Sequence[float | int]]
     may_cross: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    hides: bool | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         corners = tuple(_position(corner, self.name) for corner in self.corners)
@@ -55,6 +59,12 @@ class Polygon:
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
+        return self.signed_distance(places, pixel_aspect).clip(min=0)
+
+    def signed_distance(
+        self, places: Complex[np.ndarray, " T"], pixel_aspect: float
+    ) -> Float[np.ndarray, " T"]:
+        """Measure how far they lie from its border. That is negative within it."""
         corners = np.array([complex(x * pixel_aspect, y) for x, y in self.corners])
         to_border = np.full(len(places), inf)
         is_inside = np.zeros(len(places), bool)
@@ -66,7 +76,7 @@ class Polygon:
             # From inside, a horizontal ray crosses an odd number of sides.
             is_level = (start.imag > places.imag) != (end.imag > places.imag)
             is_inside ^= is_level & ((along.imag > 0) == (end.imag > start.imag))
-        return np.where(is_inside, 0.0, to_border)
+        return np.where(is_inside, -to_border, to_border)
 
 
 @dataclass(frozen=True)
@@ -77,11 +87,13 @@ class Circle:
         name: What the table calls it.
         centre: A position (x, y) in pixels of the video.
         radius: In pixels; if these are not square, in their height.
+        hides: As for a ``Polygon``.
     """
 
     name: str
     centre: Sequence[float | int]
     radius: float | int
+    hides: bool | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
         if not (isfinite(self.radius) and self.radius > 0):
@@ -95,14 +107,19 @@ class Circle:
         return [(x + self.radius * cos(turn), y + self.radius * sin(turn)) for turn in turns]
 
     def placed(self, placement: Similarity, pixel_aspect: float) -> Circle:
-        return Circle(
-            self.name, placement.of_position(self.centre, pixel_aspect), self.radius * placement.zoom
-        )
+        centre = placement.of_position(self.centre, pixel_aspect)
+        return replace(self, centre=centre, radius=self.radius * placement.zoom)
 
     def distance(self, places: Complex[np.ndarray, " T"], pixel_aspect: float) -> Float[np.ndarray, " T"]:
         """Measure how far places x + iy, in square pixels, lie outside the zone. That is 0 within it."""
+        return self.signed_distance(places, pixel_aspect).clip(min=0)
+
+    def signed_distance(
+        self, places: Complex[np.ndarray, " T"], pixel_aspect: float
+    ) -> Float[np.ndarray, " T"]:
+        """Measure how far they lie from its border. That is negative within it."""
         x, y = self.centre
-        return (abs(places - complex(x * pixel_aspect, y)) - self.radius).clip(min=0)
+        return abs(places - complex(x * pixel_aspect, y)) - self.radius
 
 
 Zone = Polygon | Circle
@@ -132,12 +149,17 @@ def shares_in_frame(
 def _share_in_frame(zone: Zone, size: tuple[float, float], pixel_aspect: float) -> float:
     if all(0 <= x <= size[1] and 0 <= y <= size[0] for x, y in zone.outline):
         return 1.0
+    places = places_within(zone, pixel_aspect)
+    x, y = places.real / pixel_aspect, places.imag
+    return float(np.mean((x >= 0) & (x <= size[1]) & (y >= 0) & (y <= size[0])))
+
+
+def places_within(zone: Zone, pixel_aspect: float) -> Complex[np.ndarray, " K"]:
+    """Spread places evenly over a zone, in square pixels."""
     outline = np.array(zone.outline) * (pixel_aspect, 1)
     x, y = np.linspace(outline.min(0), outline.max(0), NUM_SAMPLES).T
     places = (x + 1j * y[:, None]).ravel()
-    places = np.append(places[zone.distance(places, pixel_aspect) == 0], complex(*outline.mean(0)))
-    x, y = places.real / pixel_aspect, places.imag
-    return float(np.mean((x >= 0) & (x <= size[1]) & (y >= 0) & (y <= size[0])))
+    return np.append(places[zone.distance(places, pixel_aspect) == 0], complex(*outline.mean(0)))
 
 
 def checked_zones(zones: Iterable[Zone]) -> tuple[Zone, ...]:
@@ -148,6 +170,7 @@ def checked_zones(zones: Iterable[Zone]) -> tuple[Zone, ...]:
         name = normalize("NFC", zone.name).strip()
         if not (name and name.isprintable()):
             raise ValueError(f"zone: expected a name on one line, got {zone.name!r}")
+        check_switch(zone.hides, f"zone {name}: hides")
         spelling = spellings.setdefault(name, zone.name)
         checked.append(zone if spelling == zone.name else replace(zone, name=spelling))
     return tuple(checked)

@@ -4,6 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
+import numpy as np
+
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
 from retracker.media.resizing import format_size
@@ -11,6 +13,7 @@ from retracker.study.setup.links import REPAIRED, RESIZED, WAITING
 from retracker.study.setup.placements import Finding
 from retracker.study.setup.setups import Setup, has_unit, is_in_pixels
 from retracker.study.setup.zones import Polygon, shares_in_frame
+from retracker.study.table.readings import Doubt, Settled
 from retracker.study.table.recordings import Recording
 from retracker.study.table.study_videos import StudyVideo
 from retracker.study.table.table_setups import PlacedSetup, TableSetups
@@ -51,6 +54,38 @@ MIN_IN_VIEW = 0.9  # of what the setup's own video shows of a zone; people draw 
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
 JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
+JOINED = "In {}, tracks that continue one another are measured as one animal, under the name of the first."
+UNSETTLED = "Some numbers are left empty in {videos}: "
+ON_DOUBTS = {
+    Doubt.BODY_PARTS: (
+        "they depend on points that may not belong to the body ({names}). State the parts of the body in "
+        "the setup (body_parts)."
+    ),
+    Doubt.BODY_ENDS: (
+        "they depend on whether the tail counts as body. State the two ends of the body in the setup "
+        "(body_ends)."
+    ),
+    Doubt.DARTS: (
+        "the whole body jumps, which may be a dart or an error of tracking. State in the setup whether the "
+        "animal darts (darts: true or false)."
+    ),
+    Doubt.HIDES: (
+        "the animal vanishes at the border of a zone ({names}), and may be hidden in it. State in the setup "
+        "which zones hide it (hides: true or false)."
+    ),
+    Doubt.TRIAL: (
+        "the animal is first or last seen at a zone that hides it, and may have been in there or absent. "
+        "State in the setup when the trial begins and how long it lasts (trial)."
+    ),
+    Doubt.NUM_ANIMALS: (
+        "tracks that are not seen together may be one animal. State the number of animals in the setup "
+        "(num_animals)."
+    ),
+    Doubt.IDENTITY: (
+        "several animals were lost at once, and it is not clear which of them a new track continues. Join "
+        "those tracks in the program that made them."
+    ),
+}
 
 
 class Oddities(NamedTuple):
@@ -59,16 +94,20 @@ class Oddities(NamedTuple):
     sentences: list[str]  # each with a place for the names of its videos
     jumps: list[int]  # the frames in which they arrive
     size: tuple[int, int] | None  # of its frames
+    doubts: dict[Doubt, list[str]]  # that have left cells empty, with the points or zones that they concern
+    landmarks: list[str]
 
 
-def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps: list[int]) -> Oddities:
-    setup = placed.setup
+def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities:
+    setup, recording = placed.setup, agreed.reading.recording
     sentences = [ON_PLACING[state] for state in placed.states]
     sentences += [] if placed.holds else [WITHHELD + REMEDIES[placed.doubted[1]]]
     sentences += _on_zones(placed, recording)
-    if recording.still_parts:
-        parts = _as_text(recording.still_parts)
+    if agreed.landmarks:
+        parts = _as_text(agreed.landmarks)
         sentences.append(f"In {{}}, the parts that stay still are taken as landmarks: {parts}.")
+    if any(len(tracks) > 1 for tracks in agreed.reading.identities.tracks_of.values()):
+        sentences.append(JOINED)
     if isinstance(video, StudyVideo) and video.is_outdated:
         sentences.append(OUTDATED)
     if isinstance(video, StudyVideo) and video.is_foreign:
@@ -81,7 +120,9 @@ def oddities_of(video: object, placed: PlacedSetup, recording: Recording, jumps:
         sentences.append(SHORT_TRIAL)
     if any(isinstance(zone, Polygon) and zone.may_cross and zone.sides_cross for zone in setup.zones):
         sentences.append(CROSSING)
-    return Oddities(sentences, jumps, recording.tracks.size)
+    is_jump = np.any([path.is_jump for path in agreed.reading.followed.values()], axis=0)
+    jumps = np.compress(is_jump, recording.frames).tolist()
+    return Oddities(sentences, jumps, recording.tracks.size, agreed.doubts, agreed.landmarks)
 
 
 def _on_zones(placed: PlacedSetup, recording: Recording) -> list[str]:
@@ -118,6 +159,9 @@ class Notes:
         self._setups: dict[object, tuple[int, Setup]] = {}  # with their numbers
         self._by_parts: dict[str, list[str]] = defaultdict(list)
         self._jumps: dict[str, list[int]] = {}
+        self._by_doubt: dict[Doubt, dict[str, list[str]]] = defaultdict(
+            dict
+        )  # what it concerns in each video
 
     def leave_out(self, name: str, cause: str) -> None:
         self._by_failure[cause].append(name)
@@ -130,6 +174,8 @@ class Notes:
             self._by_sentence[sentence].append(name)
         if oddities.jumps:
             self._jumps[name] = oddities.jumps
+        for doubt, concerned in oddities.doubts.items():
+            self._by_doubt[doubt][name] = concerned
         if oddities.size:
             self._by_size[oddities.size].append(name)
         self._by_setup[placed.original].append(name)
@@ -139,14 +185,27 @@ class Notes:
         causes = "; ".join(self._failures()[:MAX_CAUSES])
         return f"cannot measure {causes}" if causes else "there are no tracked videos"
 
+    def on_doubts(self) -> dict[Doubt, str]:
+        """Say for each cause of empty cells where it arises, and what settles it."""
+        notes = {}
+        for doubt, concerned in self._by_doubt.items():
+            videos = [
+                _with_frames(name, self._jumps[name]) if doubt is Doubt.DARTS else name for name in concerned
+            ]
+            names = listed(dict.fromkeys(name for own in concerned.values() for name in own))
+            notes[doubt] = (UNSETTLED + ON_DOUBTS[doubt]).format(videos=_counted(videos), names=names)
+        return notes
+
     def sentences(self, setups: TableSetups) -> list[str]:
         notes = [f"Left out {failure}." for failure in self._failures()]
+        notes += self.on_doubts().values()
         notes += [
             sentence.format(_counted(names), names=listed(names))
             for sentence, names in self._by_sentence.items()
         ]
-        if self._jumps:
-            notes.append(JUMPS.format(_counted([_with_frames(*one) for one in self._jumps.items()])))
+        may_dart = self._by_doubt.get(Doubt.DARTS, {})
+        if jumps := [_with_frames(name, own) for name, own in self._jumps.items() if name not in may_dart]:
+            notes.append(JUMPS.format(_counted(jumps)))
         if len(self._by_parts) > 1:
             parts = listed(f"{part} in {_counted(names)}" for part, names in self._by_parts.items())
             notes.append(f"The rows differ in what is measured: {parts}. Choose a part to compare them.")

@@ -20,6 +20,7 @@ LEAST_WHOLE_SHARE = 0.05  # of the frames with an animal must show all the parts
 # In body lengths. The first is what a sprint covers in a frame of an ordinary video.
 MIN_JUMP, SPRINT_PER_S, UNSEEN_WALK_PER_S = 0.5, 15, 2
 JUMP_NEIGHBOURS = 3  # steps on either side, of which one may be a jump, too
+RETURNED, TORN = 0.5, 0.5  # of a jump: what is left of it after the next, and the move of a part that counts
 MAX_SMOOTHED_S = 0.3  # by default; a parabola over a longer time cuts the corners of a running animal
 SPEED_S = 0.2  # over which a speed is compared with that of rest; jitter dominates a shorter time
 MAX_COMPARED = 2000  # poses, from which the ends of a body are found
@@ -39,12 +40,15 @@ def without_doubtful(
     return np.where(can_do_without[:, None], sure, poses)
 
 
-def parts_seen_together(poses: Poses) -> Bool[np.ndarray, " P"]:
-    """Choose the parts that make the centre. The rarest are left out, until the others are seen together."""
+def parts_seen_together(poses: Poses, is_end: Bool[np.ndarray, " P"]) -> Bool[np.ndarray, " P"]:
+    """Choose the parts that make the centre. The rarest are left out, until the others are seen together.
+
+    The stated ends of the body go last.
+    """
     is_seen = np.isfinite(poses)
     is_chosen = np.ones(poses.shape[1], bool)
     needed = LEAST_WHOLE_SHARE * is_seen.any(1).sum()
-    for rarest in is_seen.sum(0).argsort(kind="stable")[:-1]:
+    for rarest in np.lexsort([is_seen.sum(0), is_end & is_seen.any(0)])[:-1]:
         if is_seen[:, is_chosen].all(1).sum() >= needed:
             break
         is_chosen[rarest] = False
@@ -125,6 +129,41 @@ def jumps(places: Places, times: Float[np.ndarray, " T"], body_px: float) -> Boo
     after = np.median(speeds[neighbours + JUMP_NEIGHBOURS + 1], axis=1)
     is_jump[known[steps + 1]] = lengths[steps] > reach[steps] + (before + after) * seconds[steps]
     return is_jump
+
+
+def darts_among(
+    is_jump: Bool[np.ndarray, " T"], places: Places, poses: Poses, times: Float[np.ndarray, " T"]
+) -> Bool[np.ndarray, " T"]:
+    """Select the jumps that may be the animal's own: its whole body makes them, and does not jump back."""
+    is_dart = is_jump.copy()
+    if not is_jump.any():
+        return is_dart
+    known = np.flatnonzero(np.isfinite(places))
+    after = np.flatnonzero(is_jump)
+    before = known[np.searchsorted(known, after) - 1]
+    steps = places[after] - places[before]
+
+    is_soon = np.diff(times[after]) <= MAX_GAP_S + ROUNDING_S
+    returns = is_soon & (abs(steps[:-1] + steps[1:]) < RETURNED * np.maximum(abs(steps[:-1]), abs(steps[1:])))
+    is_dart[after[:-1][returns]] = is_dart[after[1:][returns]] = False
+
+    # Between frames that show different parts, no part may have moved at all.
+    is_dart[after] &= (abs(poses[after] - poses[before]) > TORN * abs(steps)[:, None]).any(1)
+
+    # A body that darts may bend and turn, but it gets no longer.
+    sample = poses[known[:: 1 + len(known) // MAX_COMPARED]]
+    for part in range(poses.shape[1]):
+        usual = quantiles(abs(sample - sample[:, part, None]), [0.5])[0]
+        for rows in (before, after):
+            stretch = abs(poses[rows] - poses[rows, part, None]) - usual
+            is_dart[after[(stretch > TORN * abs(steps)[:, None]).any(1)]] = False
+    return is_dart
+
+
+def quantiles(values: Float[np.ndarray, "K P"], shares: list[float]) -> Float[np.ndarray, "Q P"]:
+    """Find those of each column without its NaNs, as ``np.nanquantile`` does slowly, and with warnings."""
+    last = (np.isfinite(values).sum(0) - 1).clip(min=0)
+    return np.take_along_axis(np.sort(values, axis=0), np.outer(shares, last).round().astype(int), axis=0)
 
 
 def bridged(

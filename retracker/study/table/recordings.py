@@ -1,16 +1,18 @@
 """The tracks of one video, ready to be measured: its animals, and the frames of its trial."""
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from unicodedata import normalize
 
 import numpy as np
-from jaxtyping import Complex, Float
+from jaxtyping import Bool, Complex, Float
 
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.records import listed
 from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
 from retracker.media.units import Scale, point_index, with_times
+from retracker.results.review import doubtful_mask
 from retracker.results.tracked_frames import are_stills
 from retracker.study.project.records import Chosen
 from retracker.study.setup.rules import Trial
@@ -20,7 +22,6 @@ from retracker.study.table.paths import ROUNDING_S, lasting
 from retracker.types import VideoTracks
 
 PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun
-ROAMING, STILL = 0.1, 0.05  # ranges: of the widest part by the frame, and of a landmark by that part
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,12 +30,13 @@ class Recording:
 
     name: str  # with its folders within the study
     tracks: VideoTracks
+    is_doubtful: Bool[np.ndarray, "T N"]  # for all frames of the tracks
     setup: Setup
+    chosen: Chosen
     rows: slice  # of the tracks, which are measured
     times: Float[np.ndarray, " R"]  # s, at which each of these begins, and then that at which the last ends
     animals: dict[str, dict[str, int]]  # the column of each of their parts
     origin: int | None  # the column of the point that the origin follows
-    still_parts: tuple[str, ...] = ()  # that were taken for landmarks
     is_placed: bool = True  # else the setup's scale, axes and shapes may be wrong in this video
 
     @property
@@ -44,6 +46,32 @@ class Recording:
     @property
     def frames(self) -> list[int]:
         return list(frame_numbers(self.tracks)[self.rows])
+
+    @property
+    def parts(self) -> list[str]:
+        return list(dict.fromkeys(part for parts in self.animals.values() for part in parts))
+
+    def body_among(self, parts: Iterable[str]) -> list[str]:
+        """Select the parts of an animal that the setup counts as its body."""
+        setup = self.setup
+        return [
+            part for part in parts if not setup.body_parts or part in (*setup.body_parts, *setup.body_ends)
+        ]
+
+    def check_parts(self, names: Iterable[str]) -> None:
+        """Raises ValueError if no animal has one of these."""
+        for name in names:
+            if name not in self.parts:
+                raise ValueError(f"there is no body part {name!r}; the parts are {listed(self.parts)}")
+
+    def with_setup(self, setup: Setup) -> Recording:
+        """Choose the frames of the trial by a setup that says more of the animals. Raises ValueError."""
+        assert self.tracks.times is not None
+        self.check_parts([*setup.body_parts, *setup.body_ends])
+        times = self.tracks.times.numpy()
+        whole = replace(self, setup=setup, rows=slice(None), times=_with_end(times))
+        rows = _rows_of_trial(whole, self.chosen)
+        return replace(whole, rows=rows, times=_with_end(times[rows]))
 
     def shares_in_frame(self) -> dict[str, float]:
         """Tell how much of each zone the video shows, if that is known."""
@@ -86,34 +114,19 @@ def recording_of(
     origin = None
     if setup.axes and isinstance(setup.axes.origin, str | int):
         origin = point_index(tracks, setup.axes.origin)
-    times = tracks.times.numpy()
     whole = Recording(
         name=name,
         tracks=tracks,
+        is_doubtful=doubtful_mask(tracks).numpy(),
         setup=setup,
+        chosen=chosen,
         rows=slice(None),
-        times=_with_end(times),
+        times=_with_end(tracks.times.numpy()),
         animals=_animals(tracks, {*landmarks, origin}),
         origin=origin,
         is_placed=is_placed,
     )
-    rows = _rows_of_trial(whole, chosen)
-    return replace(whole, rows=rows, times=_with_end(times[rows]))
-
-
-def still_columns(tracks: VideoTracks) -> list[int]:
-    """Find the body parts that stay in their places while another one roams through the frame."""
-    xy, visible = tracks.tracks.numpy(), tracks.visible.numpy()
-    individuals = tracks.individuals or [""] * xy.shape[1]
-    ranges: dict[
-        str, dict[int, float]
-    ] = {}  # by animal and column; a tenth of the positions on each side may be wrong
-    for n in (n for n, one in enumerate(individuals) if one != NO_ANIMAL and visible[:, n].any()):
-        low, high = np.quantile(xy[visible[:, n], n], [0.1, 0.9], axis=0)
-        ranges.setdefault(individuals[n], {})[n] = float(np.linalg.norm(high - low))
-    frame_px = max(tracks.size) if tracks.size else xy[visible].max(initial=0)
-    roaming = (own for own in ranges.values() if max(own.values()) > ROAMING * frame_px)
-    return [n for own in roaming for n in own if own[n] < STILL * max(own.values())]
+    return whole.with_setup(setup)
 
 
 def _with_end(times: Float[np.ndarray, " T"]) -> Float[np.ndarray, " R"]:
@@ -144,7 +157,7 @@ def _rows_of_trial(whole: Recording, chosen: Chosen) -> slice:
 
 
 def _first_row_in_arena(whole: Recording) -> int:
-    columns = [n for parts in whole.animals.values() for n in parts.values()]
+    columns = [parts[part] for parts in whole.animals.values() for part in whole.body_among(parts)]
     is_seen = np.isfinite(whole.visible_places()[:, columns]).any(1)
     is_present = lasting(is_seen, whole.times, PRESENT_S)
     if not is_present.any():

@@ -2,8 +2,8 @@
 
 import csv
 import io
-from collections.abc import Iterable, Iterator
-from math import isnan
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from math import isnan, nan
 from posixpath import dirname
 
 import numpy as np
@@ -12,12 +12,11 @@ from jaxtyping import Bool, Float, Int
 from retracker.media.text_tables import escape_formula
 from retracker.media.track_files import frame_numbers, point_parts
 from retracker.media.units import Axes, in_axes
-from retracker.results.review import doubtful_mask
 from retracker.study.setup.setups import has_unit
-from retracker.study.setup.zones import zone_distances
 from retracker.study.table import paths
 from retracker.study.table.animal_paths import AnimalPath
 from retracker.study.table.recordings import Recording
+from retracker.study.table.stays import distances_from_zones
 
 POSITION_COLUMNS = "video folder frame time_s animal part x y unit confidence doubtful".split()
 VISIT_COLUMNS = (
@@ -44,9 +43,9 @@ def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: f
             columns |= _motion_columns(recording, path, starts)
             columns |= _companion_columns(recording, path, companions, starts) if len(companions) > 1 else {}
         is_measured = columns["measured_s"] > 0
-        of_times = _rest_columns(recording, path, starts) | _zone_columns(recording, path, starts)
-        for heading, values in of_times.items():
+        for heading, values in _rest_columns(recording, path, starts).items():
             columns[heading] = np.where(is_measured, values, np.nan)
+        columns |= _zone_columns(recording, path, starts, is_measured)
         columns |= {heading: np.full(len(starts), np.nan) for heading in _unknown(recording, columns)}
         names: Row = {"video": recording.name, "folder": dirname(recording.name)}
         names |= {"animal": animal, "part": path.part}
@@ -117,11 +116,15 @@ def _rest_columns(
 
 
 def _zone_columns(
-    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"]
+    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"], is_measured: Bool[np.ndarray, " B"]
 ) -> dict[str, Float[np.ndarray, " B"]]:
     times, scale = recording.times, recording.scale
     columns = {}
-    for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+    from_zones = distances_from_zones(recording, path)
+    is_located = is_measured.copy()
+    for from_zone in from_zones.values():
+        is_located |= np.logical_or.reduceat(from_zone == 0, starts)
+    for zone, from_zone in from_zones.items():
         is_inside = from_zone == 0
         is_entry = paths.entries(from_zone, path.min_distance)
         first_entry = np.fmin.reduceat(np.where(is_entry, times[:-1], np.nan), starts)
@@ -131,27 +134,44 @@ def _zone_columns(
             seconds,
             np.add.reduceat(is_entry, starts, dtype=float),
             first_entry - times[starts],
-            distance,
+            np.where(is_measured, distance, np.nan),
         )
         for heading, own in zip(ZONE_COLUMNS, values, strict=True):
-            columns[heading.format(zone=zone, unit=scale.unit)] = own
+            columns[heading.format(zone=zone, unit=scale.unit)] = np.where(is_located, own, np.nan)
     return columns
 
 
-def visit_lines(recording: Recording, followed: dict[str, AnimalPath]) -> Iterator[str]:
-    """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it."""
+def visit_lines(
+    recording: Recording, followed: dict[str, AnimalPath], unsettled: Mapping[str, Collection[str]]
+) -> Iterator[str]:
+    """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it.
+
+    ``unsettled`` are the headings that each animal has no number for. Such a zone gets one row without any.
+    """
     times, scale, frames = recording.times, recording.scale, recording.frames
     for animal, path in followed.items() if recording.is_placed else ():
-        for zone, from_zone in zone_distances(recording.setup.zones, path.places, scale.pixel_aspect).items():
+        for zone, from_zone in distances_from_zones(recording, path).items():
+            names: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone]
+            headings = (heading.format(zone=zone, unit=scale.unit) for heading in ZONE_COLUMNS)
+            *lacks_visits, lacks_distance = (heading in unsettled.get(animal, ()) for heading in headings)
+            if any(lacks_visits):
+                yield csv_line(names + [nan] * (len(VISIT_COLUMNS) - len(names))) + "\r\n"
+                continue
             is_inside = from_zone == 0
             firsts = np.flatnonzero(paths.entries(from_zone, path.min_distance))
             lasts = np.maximum.reduceat(np.arange(len(frames)) * is_inside, firsts)
             seconds = np.add.reduceat(np.diff(times) * is_inside, firsts).tolist()
             distances = (np.add.reduceat(path.moves * is_inside, firsts) * scale.unit_per_px).tolist()
             for n, (first, last) in enumerate(zip(firsts, lasts, strict=True)):
-                cells: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone, n + 1]
-                cells += [frames[first], frames[last], float(times[first] - times[0]), seconds[n]]
-                yield csv_line([*cells, distances[n], scale.unit]) + "\r\n"
+                cells = [
+                    *names,
+                    n + 1,
+                    frames[first],
+                    frames[last],
+                    float(times[first] - times[0]),
+                    seconds[n],
+                ]
+                yield csv_line([*cells, nan if lacks_distance else distances[n], scale.unit]) + "\r\n"
 
 
 def position_lines(recording: Recording) -> Iterator[str]:
@@ -165,7 +185,7 @@ def position_lines(recording: Recording) -> Iterator[str]:
         xy[:] = np.nan
     if recording.origin is not None:
         xy = xy - xy[:, recording.origin, None]
-    is_doubtful = (doubtful_mask(tracks) & tracks.visible)[rows].int()
+    is_doubtful = (recording.is_doubtful & tracks.visible.numpy())[rows].astype(int)
 
     # A study has millions of rows, so what they share is made into text only once.
     video = csv_line([recording.name, dirname(recording.name)])

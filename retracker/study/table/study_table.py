@@ -2,13 +2,11 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from math import inf, nan
 from os import PathLike
 from pathlib import Path
 from typing import NamedTuple
-
-import numpy as np
 
 from retracker.defaults import usual_defaults
 from retracker.media.files import replacing
@@ -18,16 +16,15 @@ from retracker.study.project.points import Kind
 from retracker.study.project.records import Chosen
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setups import Setup
-from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.notes import Notes, Oddities, oddities_of
-from retracker.study.table.recordings import Recording, recording_of, still_columns
+from retracker.study.table.readings import Reading, likeliest, settled
+from retracker.study.table.recordings import Recording, recording_of
 from retracker.study.table.rows import (
     POSITION_COLUMNS,
     VISIT_COLUMNS,
     Row,
     csv_line,
     position_lines,
-    summary_rows,
     visit_lines,
 )
 from retracker.study.table.study_videos import StudyVideo, results_in, study_videos
@@ -46,7 +43,7 @@ class Summary:
 
     Attributes:
         rows: A dictionary for each video and animal, and for each bin of time. All have the same keys, and
-            a number that is not known is NaN.
+            a number that is not known, or that the tracks and the setup do not settle, is NaN.
         notes: Sentences on what is left out, and on what is odd about a video, such as jumps of its path.
     """
 
@@ -80,8 +77,8 @@ class Summary:
         """Yield the contents of that file in pieces."""
         yield BYTE_ORDER_MARK + csv_line(VISIT_COLUMNS) + "\r\n"
         for name, video in self._videos:
-            recording = _read(name, video, setup_of(video, self._setup))
-            yield "".join(visit_lines(recording, animal_paths(recording, self._part)))
+            agreed = settled(_read(name, video, setup_of(video, self._setup)), self._part, None)
+            yield "".join(visit_lines(agreed.reading.recording, agreed.reading.followed, agreed.unsettled))
             after_video()
 
     @usual_defaults()
@@ -94,7 +91,7 @@ class Summary:
         """Yield the contents of that file in pieces."""
         yield BYTE_ORDER_MARK + csv_line(POSITION_COLUMNS) + "\r\n"
         for name, video in self._videos:
-            yield from position_lines(_read(name, video, setup_of(video, self._setup)))
+            yield from position_lines(likeliest(_read(name, video, setup_of(video, self._setup)))[0])
             after_video()
 
 
@@ -155,16 +152,10 @@ class StudyTable:
         self._rows: list[Row] = []
         self._videos: list[tuple[str, Video]] = []
 
-    def measure(
-        self, name: str, video: Video, placed: PlacedSetup
-    ) -> tuple[Measured, Recording, dict[str, AnimalPath]]:
+    def measure(self, name: str, video: Video, placed: PlacedSetup) -> tuple[Measured, Reading]:
         """Return a video's rows, and what they were measured on. Raises ValueError or OSError."""
-        recording = _read(name, video, placed)
-        followed = animal_paths(recording, self.part)
-        is_jump = np.any([path.is_jump for path in followed.values()], axis=0)
-        oddities = oddities_of(video, placed, recording, np.compress(is_jump, recording.frames).tolist())
-        rows = list(summary_rows(recording, followed, self.bin_s))
-        return Measured(rows, oddities), recording, followed
+        agreed = settled(_read(name, video, placed), self.part, self.bin_s)
+        return Measured(agreed.rows, oddities_of(video, placed, agreed)), agreed.reading
 
     def add(self, name: str, video: Video, placed: PlacedSetup, measured: Measured) -> None:
         number = self.notes.add(name, placed, measured.oddities, (str(row["part"]) for row in measured.rows))
@@ -222,9 +213,7 @@ def _read(name: str, video: Video, placed: PlacedSetup) -> Recording:
     kinds = (Kind.FIXED, Kind.TRACKED) if record and record.detected else (Kind.FIXED,)
     labels = {point["name"] or str(point["id"]) for point in points if point["kind"] in kinds}
     landmarks = [n for n, label in enumerate(tracks.labels) if label in labels]
-    still = still_columns(tracks) if video.is_foreign else []  # people label an arena's corners as body parts
-    recording = recording_of(name, tracks, setup, chosen, [*landmarks, *still], is_placed=placed.holds)
-    return replace(recording, still_parts=tuple(tracks.labels[n] for n in still))
+    return recording_of(name, tracks, setup, chosen, landmarks, is_placed=placed.holds)
 
 
 def _write_csv(path: Path, pieces: Iterable[str]) -> None:

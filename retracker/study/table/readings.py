@@ -1,0 +1,176 @@
+"""Measuring a video in each plausible way, and leaving out the numbers on which these do not agree.
+
+A reading is the setup with one more statement. It is computed only where the tracks raise that doubt.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from enum import StrEnum, auto
+from math import isnan, nan
+from typing import NamedTuple
+
+from retracker.study.setup.rules import Trial
+from retracker.study.table.animal_paths import AnimalPath, animal_paths
+from retracker.study.table.bodies import Body, body_in
+from retracker.study.table.identities import Identities, identities_in
+from retracker.study.table.paths import MIN_DISTANCE_PX
+from retracker.study.table.recordings import Recording
+from retracker.study.table.rows import Row, summary_rows
+from retracker.study.table.stays import stays_of
+
+TOLERANCE = 0.05  # of a row's distance or duration
+
+
+class Doubt(StrEnum):
+    """Why readings differ. Most are called by the entry of the setup that settles them."""
+
+    BODY_PARTS = auto()
+    BODY_ENDS = auto()
+    DARTS = auto()
+    HIDES = auto()
+    TRIAL = auto()  # whether the animal was there before it is first seen, and after it is last seen
+    NUM_ANIMALS = auto()
+    IDENTITY = auto()  # which of several animals a track continues; only the tracks can settle it
+
+
+class Reading(NamedTuple):
+    """One way to measure a video."""
+
+    recording: Recording
+    identities: Identities
+    followed: dict[str, AnimalPath]
+
+
+class Settled(NamedTuple):
+    """What the readings of a video agree on."""
+
+    reading: Reading  # the likeliest, whose numbers these are
+    rows: list[Row]
+    unsettled: dict[str, set[str]]  # the headings of each animal's cells that were left empty
+    doubts: dict[Doubt, list[str]]  # that have emptied them, with the points or zones that they concern
+    landmarks: list[str]
+
+
+def settled(recording: Recording, part: str | None, bin_s: float | None) -> Settled:
+    """Raises ValueError if the video cannot be measured."""
+    recording, body = likeliest(recording)
+    identities = identities_in(recording)
+    reading = Reading(recording, identities, animal_paths(recording, identities, part))
+    rows = _by_animal(reading, bin_s)
+
+    empty: set[tuple[str, int, str]] = set()
+    doubts: dict[Doubt, list[str]] = {}
+    jitter = MIN_DISTANCE_PX * recording.scale.unit_per_px
+    for doubt, concerned, other in _other_readings(reading, body, part):
+        others = _by_animal(other, bin_s)
+        owners = {track: animal for animal, tracks in other.identities.tracks_of.items() for track in tracks}
+        cells = {
+            (animal, n, heading)
+            for animal in rows.keys() & owners.keys()
+            for n, heading in _disagreeing(rows[animal], others.get(owners[animal], []), jitter)
+        }
+        if cells:
+            empty |= cells
+            doubts.setdefault(doubt, []).extend(concerned)
+
+    unsettled = defaultdict(set)
+    for animal, n, heading in empty:
+        rows[animal][n][heading] = nan
+        unsettled[animal].add(heading)
+    return Settled(reading, [row for own in rows.values() for row in own], unsettled, doubts, body.landmarks)
+
+
+def likeliest(recording: Recording) -> tuple[Recording, Body]:
+    """Leave the points that may be of no body out of it, so that they do not begin the trial."""
+    body = body_in(recording)
+    if outsiders := {*body.landmarks, *body.strays}:
+        parts = [part for part in recording.parts if part not in outsiders]
+        recording = recording.with_setup(replace(recording.setup, body_parts=parts))
+    return recording, body
+
+
+def _other_readings(
+    reading: Reading, body: Body, part: str | None
+) -> Iterator[tuple[Doubt, list[str], Reading]]:
+    recording, identities, followed = reading
+    setup = recording.setup
+
+    def read(other: Recording, animals: Identities = identities) -> Reading:
+        return Reading(other, animals, animal_paths(other, animals, part, setup.body_parts))
+
+    if body.strays:
+        other = recording.with_setup(replace(setup, body_parts=[*setup.body_parts, *body.strays]))
+        yield Doubt.BODY_PARTS, body.strays, read(other, identities_in(other))
+    if body.ends_without_tail and not part:
+        yield (
+            Doubt.BODY_ENDS,
+            body.ends_without_tail,
+            read(replace(recording, setup=replace(setup, body_ends=body.ends_without_tail))),
+        )
+    if setup.darts is None and any(path.may_dart for path in followed.values()):
+        yield Doubt.DARTS, [], read(replace(recording, setup=replace(setup, darts=True)))
+    if not identities.is_clear:
+        doubt = Doubt.IDENTITY if setup.num_animals else Doubt.NUM_ANIMALS
+        yield doubt, [], read(recording, identities_in(recording, is_bold=True))
+    yield from _readings_of_gaps(reading)
+
+
+def _readings_of_gaps(reading: Reading) -> Iterator[tuple[Doubt, list[str], Reading]]:
+    """These leave the paths as they are."""
+    recording = reading.recording
+    setup = recording.setup
+    stays = [stays_of(recording, path) for path in reading.followed.values()]
+    for name in sorted({name for own in stays for name in own.may_hide}):
+        zones = [replace(zone, hides=True) if zone.name == name else zone for zone in setup.zones]
+        yield (
+            Doubt.HIDES,
+            [name],
+            reading._replace(recording=replace(recording, setup=replace(setup, zones=zones))),
+        )
+    if any(own.has_open_end for own in stays):
+        throughout = replace(recording, setup=replace(setup, trial=Trial(start_s=0)))
+        yield Doubt.TRIAL, [], reading._replace(recording=throughout)
+
+
+def _by_animal(reading: Reading, bin_s: float | None) -> dict[str, list[Row]]:
+    rows = defaultdict(list)
+    for row in summary_rows(reading.recording, reading.followed, bin_s):
+        rows[str(row["animal"])].append(row)
+    return rows
+
+
+def _disagreeing(rows: list[Row], others: list[Row], jitter: float) -> list[tuple[int, str]]:
+    """Find the cells of one animal that another reading contradicts, by their rows and headings.
+
+    Entries alone raise no doubt: a path that brushes a border has one more or less in any reading.
+    """
+    cells = []
+    for n, row in enumerate(rows):
+        other = others[n] if n < len(others) else {}
+        numbers = {heading: cell for heading, cell in row.items() if isinstance(cell, float)}
+        for heading, tolerance in _tolerances(numbers, jitter).items():
+            own, another = numbers[heading], float(other.get(heading, nan))
+            if isnan(own):  # that a zone gets its time only from a gap is worth a note
+                is_same = isnan(another) or not heading.startswith("time_in_")
+            else:
+                is_same = abs(own - another) <= tolerance
+            cells += [] if is_same else [(n, heading)]
+    return [] if all(heading.startswith("entries_") for _, heading in cells) else cells
+
+
+def _tolerances(row: dict[str, float], jitter: float) -> dict[str, float]:
+    """Say by how much each result may differ. The other columns only tell what the results rest on."""
+    duration = row["duration_s"]
+    distance = next(cell for heading, cell in row.items() if heading.startswith("distance_"))
+    tolerances = {}
+    for heading, cell in row.items():
+        if heading.startswith(("time_", "latency_", "trial_", "duration_")):
+            tolerances[heading] = TOLERANCE * duration
+        elif heading.startswith("distance_"):
+            tolerances[heading] = max(TOLERANCE * distance, jitter)
+        elif heading.startswith("mean_speed_"):
+            tolerances[heading] = max(TOLERANCE * cell, jitter / duration)
+        elif heading.startswith(("mean_distance_", "entries_")):
+            tolerances[heading] = TOLERANCE * cell
+    return tolerances
