@@ -73,6 +73,12 @@ def test_the_time_under_a_lid_needs_a_statement(fps):
     assert (row["entries_into_dark"], row["entries_into_light"], note) == (3, 4, "")
 
 
+def test_an_animal_that_runs_under_a_lid_between_two_frames_is_there():
+    middle = route([0, 2, 3, 17, 18, 20], np.array([0, 200, 450, 450, 200, 0]) + 200j, fps=1)
+    result = result_of(hidden(posed(middle), lambda own: own.real > DOOR), fps=1)
+    assert table(result, halves(dark=True))[0][0]["time_in_dark_s"] == 15
+
+
 def test_zones_that_hide_nothing_have_the_time_in_which_the_animal_is_seen():
     [row], note = table(light_dark(), halves(dark=False, light=False))
     assert row["time_in_dark_s"] + row["time_in_light_s"] == pytest.approx(row["measured_s"]) and not note
@@ -239,7 +245,7 @@ def test_darts_add_their_distance_once_that_is_stated(fps):
 
 
 @pytest.mark.parametrize("darts", [None, True])
-@pytest.mark.parametrize("wrong", [np.s_[100:110], np.s_[100:, 0]], ids=["it returns", "of one part"])
+@pytest.mark.parametrize("wrong", [np.s_[100:110], np.s_[200:, 0]], ids=["it returns", "of one part"])
 def test_an_error_is_no_dart(darts, wrong):
     result = result_of(posed(100 + 100j + np.arange(250)))
     result.tracks[wrong][..., 1] += 200

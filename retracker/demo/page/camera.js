@@ -2,6 +2,7 @@
 
 import { downloadSetup, own, sendOwn } from "./api.js";
 import { $, counted } from "./dom.js";
+import { numberIn } from "./numbers.js";
 
 const SHARED = "A change of this setup reaches all videos of its camera.";
 const STATES = {
@@ -96,14 +97,13 @@ export class Camera {
 
   // A rest needs both of its numbers, and a trial at a time needs that time.
   async stateRules() {
-    const number = (id) => ($(id).value === "" ? null : Number($(id).value));
     const begins = $("trial-begins").value;
-    const start = { video: 0, arena: "in_arena", time: number("trial-start") ?? 0 }[begins];
-    const duration = number("trial-duration");
+    const start = { video: 0, arena: "in_arena", time: numberIn("trial-start") ?? 0 }[begins];
+    const duration = numberIn("trial-duration");
     const trial = begins === "video" && duration === null ? null : { start_s: start, duration_s: duration };
-    const speed = number("rest-speed");
-    const rest = speed === null ? null : { speed, duration_s: number("rest-duration") ?? 1 };
-    await this.on.change(() => own("PUT", "/measuring", { trial, rest, min_confidence: number("cut-off") }));
+    const speed = numberIn("rest-speed");
+    const rest = speed === null ? null : { speed, duration_s: numberIn("rest-duration") ?? 1 };
+    await this.on.change(() => own("PUT", "/measuring", { trial, rest, min_confidence: numberIn("cut-off") }));
     this.shownRules = null;
     this.on.changed();
   }

@@ -2,8 +2,11 @@
 
 import { call } from "./api.js";
 import { counted, make } from "./dom.js";
+import { submittedNumber } from "./numbers.js";
 
-// Each has fields, and reads from them the value of its entry. `doubted` are the points that the note names.
+let numFields = 0; // each number field needs an id
+
+// Each has fields, and reads from them the value of its entry. `doubted` are the points that another reading has.
 const CONTROLS = {
   body_parts({ entries, parts }, doubted) {
     const boxes = checkboxes(parts, (part) => entries.body_parts?.includes(part) ?? !doubted.includes(part));
@@ -35,13 +38,11 @@ const CONTROLS = {
   },
   num_animals({ entries }) {
     const title = "Animals in each video:";
-    const value = entries.num_animals ?? "";
-    const field = make("input", { type: "text", inputMode: "numeric", ariaLabel: title, value });
-    const read = () => {
-      if (!/^\s*\d+\s*$/.test(field.value)) throw new Error("Type the number of animals, such as 1");
-      return Number(field.value);
-    };
-    return { title, fields: [field], read };
+    const id = `num-animals-${numFields++}`;
+    const field = make("input", { id, type: "text", className: "number", ariaLabel: title, required: true });
+    field.value = entries.num_animals ?? "";
+    Object.assign(field.dataset, { min: 1, step: 1, whole: "" });
+    return { title, fields: [field], read: () => submittedNumber(id) ?? undefined };
   },
   trial: () => ({ title: "The trial is the whole video", fields: [], read: () => ({ start_s: 0 }) }),
 };
@@ -91,7 +92,10 @@ export class Statements {
     const { videos } = group;
     const doubted = videos.flatMap(({ doubts }) => doubts[kind] ?? []);
     const landmarks = videos.flatMap((video) => video.landmarks);
-    const { title, fields, read } = CONTROLS[kind](group, kind === "body_parts" ? [...doubted, ...landmarks] : doubted.slice(0, 2));
+    const { title, fields, read } = CONTROLS[kind](
+      group,
+      kind === "body_parts" ? [...doubted, ...landmarks] : doubted.slice(0, 2),
+    );
     const button = (words, value) =>
       make("button", { type: "button", title: videosOf(group), press: () => this.state(kind, group, value) }, words);
     const buttons = [button(`Use for ${counted(videos.length, "video")}`, read)];
@@ -105,13 +109,15 @@ export class Statements {
     const sessions = new Map(videos.map(({ camera, session }) => [camera, session]));
     try {
       const value = read();
-      const zoneOf = ({ name }, index) => ({ index, name, hides: value && value.includes(name) });
+      if (value === undefined) return; // its field has said why
+      const zoneOf = ({ name }, index) => ({ index, name, hides: value?.includes(name) ?? null });
       const change = kind === "hides" ? { zones: entries.zones.map(zoneOf) } : { [kind]: value };
       for (const session of sessions.values()) await call("PUT", `api/sessions/${session}/measuring`, change);
     } catch (error) {
-      return this.on.failed(error);
+      this.on.failed(error);
+      return;
     }
-    return this.on.changed();
+    this.on.changed();
   }
 }
 

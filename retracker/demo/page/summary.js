@@ -2,6 +2,7 @@
 
 import { call, stream } from "./api.js";
 import { $, counted, make } from "./dom.js";
+import { numberIn } from "./numbers.js";
 import { Statements } from "./statements.js";
 import { drawZone } from "./zones.js";
 
@@ -46,8 +47,7 @@ export class Summary {
     for (const id of DOWNLOADS) $(id).disabled = true;
     Object.assign($("summary-bar"), { hidden: false, value: 0 });
     $("summary-status").textContent = "Measuring …";
-    const bin = $("summary-bin").value;
-    const choices = { part: $("summary-part").value || null, bin_s: bin ? Number(bin) : null };
+    const choices = { part: $("summary-part").value || null, bin_s: numberIn("summary-bin") };
     try {
       for await (const message of stream("api/workspace/summary", choices, signal)) this.take(message);
     } catch (error) {

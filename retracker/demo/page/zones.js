@@ -90,6 +90,7 @@ export class Zones {
     while (this.zones.some(({ name }) => name === `zone${number}`)) number += 1;
     const shape = this.clicks.length ? this.shapeOf(this.clicks) : { index: this.edited };
     const named = { ...shape, name: $("zone-name").value.trim() || `zone${number}` };
+    named.hides = this.zones[this.edited]?.hides; // a zone that is drawn anew still does
     const zones = this.kept;
     zones[this.edited ?? zones.length] = named;
     if (await this.on.set(this.isArena ? { arena: named } : { zones })) this.close();

@@ -31,17 +31,15 @@ def stays_of(recording: Recording, path: AnimalPath) -> Stays:
 
     # A gap at the beginning or the end has only one side.
     is_first, is_last = starts == 0, stops == len(path.places)
-    sides = (
-        path.places[np.where(is_first, stops, starts - 1)],
-        path.places[np.where(is_last, starts - 1, stops)],
-    )
-    signed = np.array([[zone.signed_distance(side, aspect) for side in sides] for zone in zones])
-    signed /= path.body_px  # zone, side, gap
+    sides = np.where(is_first, stops, starts - 1), np.where(is_last, starts - 1, stops)
+    signed = np.array([[zone.signed_distance(path.places[side], aspect) for side in sides] for zone in zones])
+    # The animal went on for up to a frame after it was last seen, which is far at a slow rate.
+    steps = np.nan_to_num(abs(np.diff(path.places, prepend=np.nan, append=np.nan)))
+    reach = NEAR * path.body_px + np.array([np.maximum(steps[side], steps[side + 1]) for side in sides])
+    is_beside = signed <= reach  # zone, side, gap
     names = np.array([zone.name for zone in zones])
-    of_name = np.array(
-        [signed[names == name].min(0).max(0) for name in names]
-    )  # the shapes of a name are one
-    is_near = (of_name <= NEAR) & (signed.min(1) <= NEAR)
+    # It may vanish at one shape of a zone, and reappear at another.
+    is_near = np.array([is_beside[names == name].any(0).all(0) for name in names]) & is_beside.any(1)
     hides = np.array([zone.hides is True for zone in zones])[:, None] & is_near
     is_inner = ~is_first & ~is_last
     is_present = is_inner | (recording.setup.trial is not None or recording.chosen != Chosen())
@@ -54,7 +52,7 @@ def stays_of(recording: Recording, path: AnimalPath) -> Stays:
         if hides[:, gap].any() and is_present[gap]:
             stayed = around[int(np.where(hides[:, gap], signed[:, :, gap].sum(1), np.inf).argmin())]
         elif is_inner[gap]:
-            stayed = set(names[signed[:, :, gap].max(1) <= -WELL_INSIDE].tolist())
+            stayed = set(names[signed[:, :, gap].max(1) <= -WELL_INSIDE * path.body_px].tolist())
             near = (zone for zone, own in zip(zones, is_near[:, gap], strict=True) if own)
             may_hide |= {zone.name for zone in near if zone.hides is None} - stayed
         for name in stayed:
