@@ -123,6 +123,12 @@ def test_a_brief_loss_at_a_border_leaves_nothing_empty():
     assert not empty_cells(table(result_of(points), halves())[0][0])
 
 
+def test_the_frames_that_are_lost_at_a_jump_are_no_stay():
+    middle = np.where(np.arange(100) < 50, 290 + 50j, 290 + 350j)
+    points = hidden(posed(middle), lambda _: abs(np.arange(100) - 50) < 8)
+    assert not table(result_of(points), halves(darts=False))[1]
+
+
 # The body.
 
 

@@ -119,7 +119,7 @@ def _links(lost: dict[str, paths.Places], centre: paths.Places, recording: Recor
 
 
 def _rivals(links: list[_Link], body_px: float) -> tuple[list[str], bool]:
-    """Name the animal that a track continues, or the two likeliest, and tell if a path would bridge the gap."""
+    """Name the animal that a track continues, or the two likeliest, and tell if the gap can be bridged."""
     nearest = links[0]
     is_soon = nearest.gap_s <= paths.MAX_GAP_S
     reach = body_px * (paths.MIN_JUMP + paths.UNSEEN_WALK_PER_S * nearest.gap_s)

@@ -8,6 +8,7 @@ from jaxtyping import Float
 from retracker.study.project.records import Chosen
 from retracker.study.setup.zones import Zone, places_within, zone_distances
 from retracker.study.table.animal_paths import AnimalPath
+from retracker.study.table.paths import MAX_GAP_S, ROUNDING_S
 from retracker.study.table.recordings import Recording
 
 NEAR, WELL_INSIDE = 1.0, 0.5  # body lengths outside a zone's border, and within it
@@ -25,7 +26,7 @@ class Stays(NamedTuple):
 def stays_of(recording: Recording, path: AnimalPath) -> Stays:
     zones, aspect = recording.setup.zones, recording.scale.pixel_aspect
     bounds = np.array([0, *np.ravel(path.runs), len(path.places)], int).reshape(-1, 2)
-    starts, stops = bounds[bounds[:, 0] < bounds[:, 1]].T
+    starts, stops = bounds[np.ptp(recording.times[bounds], axis=1) > MAX_GAP_S + ROUNDING_S].T
     if not (zones and path.runs and len(starts)):
         return Stays({}, set(), has_open_end=False)
 
@@ -35,6 +36,7 @@ def stays_of(recording: Recording, path: AnimalPath) -> Stays:
     signed = np.array([[zone.signed_distance(path.places[side], aspect) for side in sides] for zone in zones])
     # The animal went on for up to a frame after it was last seen, which is far at a slow rate.
     steps = np.nan_to_num(abs(np.diff(path.places, prepend=np.nan, append=np.nan)))
+    steps[:-1][path.is_jump] = 0
     reach = NEAR * path.body_px + np.array([np.maximum(steps[side], steps[side + 1]) for side in sides])
     is_beside = signed <= reach  # zone, side, gap
     names = np.array([zone.name for zone in zones])
