@@ -1,5 +1,4 @@
 // The one reader of all number fields. They are text fields, because a browser's number field drops what it cannot read.
-//
 // A field is an <input type="text" class="number">, with these attributes where they apply:
 //   data-min, data-max   its range
 //   data-clamps          a number beyond the range means the range's end, and is not refused
