@@ -1,51 +1,57 @@
 """The folders that keep the work on a single file, and finding such a folder again."""
 
 import json
-import os
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from tempfile import mkdtemp
+from typing import NamedTuple
 
 from retracker import host
 from retracker.media.files import file_digest, sample_of, seen_from, write_text
-from retracker.media.folders import is_video
-from retracker.media.labels.formats.project import PROJECT, UPLOADS
+from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS
 from retracker.study.results.inputs import HOMES
 
-ORIGIN = ".origin.json"  # the file that the work began with, and the contents that it may have
+ORIGIN = ".origin.json"
 
 
-def new_home(parents: Sequence[Path], origin: Path | None) -> Path:
+class Origin(NamedTuple):
+    """What the work in a folder began with."""
+
+    path: str = ""  # of the file, seen from the folder
+    contents: Sequence[str] = ()  # hashes of that file, and of the projects that were downloaded since
+    detector: str = ""  # a hash of the one that the command named
+
+
+def new_home(parents: Sequence[Path], file: Path | None, detector: Path | None) -> Path:
     """Make a folder for work that has none: in the first parent that takes it, or among temporary files."""
     home = _new_folder(f"retracker-{datetime.now():%Y%m%d-%H%M%S}", parents)
-    if origin is not None:
-        _note(home, seen_from(home, str(origin)), [_contents_of(origin)])
+    if file is not None:
+        _note(home, Origin(seen_from(home, str(file)), [_hash_of(file)], _hash_of(detector)))
     return home
 
 
-def homes_of(file: Path, parent: Path) -> dict[Path, bool]:
+def homes_of(file: Path, detector: Path | None, parent: Path) -> dict[Path, bool]:
     """Find the work that began with a file, in ``parent`` and beside the file, the latest first.
 
-    Each folder comes with whether it has all that the file holds. If not, the file has been replaced since.
+    Each folder comes with whether it continues the file's present contents, and the detector if one is given.
     """
     homes = {home.resolve(): home for folder in (file.parent, parent) for home in folder.glob(HOMES)}
-    found = {}
-    for home in homes.values():
-        path, contents = _origin_of(home)
-        if path and os.path.realpath(home / path) == os.path.realpath(file) and (home / PROJECT).is_file():
-            found[home] = contents
-    own = _contents_of(file) if found else ""
-    latest_first = sorted(found, key=lambda home: (home / PROJECT).stat().st_mtime_ns, reverse=True)
-    return {home: own in found[home] for home in latest_first}
+    origins = {home: _origin_of(home) for home in homes.values() if (home / PROJECT).is_file()}
+    own = [home for home, origin in origins.items() if (home / origin.path).resolve() == file.resolve()]
+    own.sort(key=lambda home: (home / PROJECT).stat().st_mtime_ns, reverse=True)
+    contents, given = (_hash_of(file), _hash_of(detector)) if own else ("", "")
+    return {
+        home: contents in origins[home].contents and given in ("", origins[home].detector) for home in own
+    }
 
 
 def note_download(home: Path, download: Path) -> None:
     """A project that is saved over the file that the work began with still leads to this work."""
-    path, contents = _origin_of(home)
-    if path:
-        _note(home, path, [*contents, _contents_of(download)])
+    origin = _origin_of(home)
+    if origin.path.lower().endswith(SUFFIX):
+        _note(home, origin._replace(contents=[*origin.contents, _hash_of(download)]))
 
 
 def remove_unused(home: Path, uploads: list[Path]) -> None:
@@ -70,17 +76,21 @@ def _new_folder(name: str, parents: Sequence[Path]) -> Path:
     return Path(mkdtemp(prefix=f"{name}-"))
 
 
-def _contents_of(file: Path) -> str:
-    return sample_of(file) if is_video(file) else file_digest(file)
+def _hash_of(file: Path | None) -> str:
+    """A video is only sampled, but a small change of saved work must not be missed."""
+    with suppress(OSError):  # its reader names the cause
+        if file is not None:
+            return file_digest(file) if file.suffix.lower() in (SUFFIX, ".npz") else sample_of(file)
+    return ""
 
 
-def _origin_of(home: Path) -> tuple[str, list[str]]:
+def _origin_of(home: Path) -> Origin:
     with suppress(OSError, ValueError, LookupError, TypeError):
         note = json.loads((home / ORIGIN).read_bytes())
-        return str(note["path"]), list(note["contents"])
-    return "", []
+        return Origin(str(note["path"]), list(note["contents"]), str(note["detector"]))
+    return Origin()
 
 
-def _note(home: Path, path: str, contents: list[str]) -> None:
+def _note(home: Path, origin: Origin) -> None:
     with suppress(OSError):  # saving says that the folder cannot be written
-        write_text(home / ORIGIN, json.dumps({"path": path, "contents": contents}))
+        write_text(home / ORIGIN, json.dumps(origin._asdict()))

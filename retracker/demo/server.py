@@ -152,11 +152,11 @@ class Demo:
         self._origin = self.saved or (self.clip.path if self.clip else None)
         if self._origin is None or self.save_in is None or self.videos is not None:
             return ""
-        name, homes = self._origin.name, homes_of(self._origin, self.save_in)
+        name, homes = self._origin.name, homes_of(self._origin, self.detector_file, self.save_in)
         self.videos = next((home for home, is_later in homes.items() if is_later), None)
         if self.videos is not None:
             return f"going on with your work on {name}; to start again from that file, rename {self.videos}"
-        return f"{name} has changed; your earlier work on it is in {listed(map(str, homes))}" if homes else ""
+        return f"your earlier work on {name} is in {listed(map(str, homes))}" if homes else ""
 
     def _open_workspace(self, stack: ExitStack) -> None:
         folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
@@ -165,7 +165,7 @@ class Demo:
         if self.project is None and self.save_in is not None:
             # Beside a project, its work is found again from any directory.
             beside = [self.saved.parent] if self.saved and self.clip is None else []
-            made = new_home([*beside, self.save_in], self._origin)
+            made = new_home([*beside, self.save_in], self._origin, self.detector_file)
             self.project = made / PROJECT
             stack.callback(lambda: remove_unused(made, self._workspace.uploads))
         if self.project:

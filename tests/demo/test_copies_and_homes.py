@@ -125,9 +125,9 @@ def test_renamed_copies_beside_a_project_are_both_opened(start, video, tmp_path)
 def again(start, tmp_path):
     """Starts the app as ``retracker demo FILE`` does."""
 
-    def started(file, cwd=tmp_path):
+    def started(file, cwd=tmp_path, **more):
         video, saved = files_to_open(file)
-        return start(clip=video and open_clip(video, video.name), saved=saved, save_in=cwd)
+        return start(clip=video and open_clip(video, video.name), saved=saved, save_in=cwd, **more)
 
     return started
 
@@ -187,6 +187,15 @@ def test_a_video_or_a_result_that_is_opened_again_has_the_latest_work(again, fol
         click(app, 0, 1)
     with again(folder / name) as app:
         assert counts(app) == [count + 1]
+
+
+def test_another_detector_begins_other_work_on_a_video(again, video, detector, tmp_path):
+    for n, name in enumerate([detector.name, "other.safetensors"], 1):
+        for _ in range(2):
+            with again(video, detector_file=detector.with_name(name)) as app:
+                app.client.post("/api/workspace/cancel")
+                click(app, 0, 1)
+            assert len(list(tmp_path.glob("retracker-*"))) == n
 
 
 @pytest.mark.parametrize("new_name", [None, "monday"])
