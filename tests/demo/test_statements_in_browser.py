@@ -39,7 +39,7 @@ def with_ball():
     """Its last point moves by itself, and is seen before the others."""
     cells = walk()
     cells[:10, :-1] = np.nan
-    cells[:, -1, :2] = np.linspace((90, 60), (20, 60), NUM_FRAMES)
+    cells[:, -1, :2] = np.linspace((90, 20), (10, 20), NUM_FRAMES)
     return {"": cells}
 
 
