@@ -87,7 +87,7 @@ class Reviewer:
             label = self.truth[t, columns[part.point]]
             if not self.is_seen[t, columns[part.point]]:
                 hide(session, t, [part.point], {part.point: range(part.first, part.last + 1)})
-            elif np.linalg.norm(session.points[part.point].track["tracks"][t] - label) > self.tolerance:
+            elif np.linalg.norm(session.points[part.point].shown["tracks"][t] - label) > self.tolerance:
                 session.correct(part.point, t, label.clip(0, session.clip.size[::-1]).tolist())
             else:
                 right.append((part.point, part.first, part.last))

@@ -45,7 +45,7 @@ def changes_json(session: Session, since: int) -> Json:
         about |= {"wrong": point.wrong, "kind": point.kind, "predicted": [one.t for one in point.predicted]}
         about |= {"individual": point.individual, "part": point.part}
         about |= {"occluded": sorted(point.occluded)}
-        changed.append(about | packed_track(point.track))
+        changed.append(about | packed_track(point.shown))
     return {
         "order": list(work.points),
         "colours": colours_of(work),

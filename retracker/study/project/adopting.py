@@ -1,68 +1,93 @@
 """Applying the edits of a video to the detector's tracks, which gives its reviewed tracks.
 
-Labels and marks hold for any tracks. Exchanges and settled intervals belong to those on which they were made.
+Labels, marks and answered intervals hold for any tracks. Exchanges belong to the detector that needs them.
 """
 
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from math import dist
 from unicodedata import normalize
 
 import numpy as np
 
-from retracker.detection.keyframes import CLICK_PX
-from retracker.detection.spreading import REACH
-from retracker.media.labels.formats.arrays import keyframes_with_provenance
-from retracker.media.labels.records import Provenance
-from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
-from retracker.results.review import APPROVED
 from retracker.study.errors import UserError, naming
 from retracker.study.project.detector import (
     columns_by_animal,
-    in_order,
-    order_by_labels,
-    sorted_labels,
-    sorted_marks,
 )
+from retracker.study.project.new_tracks import Run, entries_in_video, take
 from retracker.study.project.opened_tracks import check_video, open_tracks
-from retracker.study.project.points import MOVED_PX, TRACK, Anchor, Kind, Point, entries_of, point_names
-from retracker.study.project.records import PointEntry, VideoRecord, edits_hash
+from retracker.study.project.points import (
+    Kind,
+    Point,
+    point_names,
+)
+from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.store import share_detected
-from retracker.study.project.stored_work import SETTLED
 from retracker.study.results.result_folder import Result
 
 
-def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
-    """Apply a loaded session's edits to a result, unless it has the outcome already."""
+def adopt(
+    session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role], *, restores: bool = False
+) -> None:
+    """Apply a loaded session's edits to a result, unless it has the outcome already.
+
+    Points that were removed stay away, unless it ``restores`` them. Their labels never come back.
+    """
     with session.lock:
-        if not session.is_loaded or session.job.active or not _is_new(session, result):
+        if not session.is_loaded or session.job.active:
             return
-        own = session.stored if session.stored and (session.stored.points or session.stored.result) else None
-        path = result.path if _is_only_copy(result, own) else result.unreviewed
+        restores = restores and lacks_points(session, result) and not _is_only_a_part(session, result)
+        if not (restores or _is_new(session, result)):
+            return
         try:
-            with naming(path, path.name):
-                tracks = read_tracks(path)
-            check_video(tracks, session.clip, path.name)
-            # A video that nobody has worked on needs no copy of its result.
-            with nullcontext() if own or session.edited else session.derived():
-                _apply(
-                    session,
-                    result,
-                    tracks,
-                    scheme,
-                    renamed,
-                    is_reviewed=path == result.path and bool(result.review),
-                )
+            _apply(session, result, scheme, renamed, restores=restores)
         except UserError as error:
             session.fault = f"{error}; to track the video again, move that file away and press Apply"
         else:
             session.result = result.identity
             session.fault = ""
             session.forget_history()  # undoing an answer must not bring back the earlier tracks
+
+
+def _apply(
+    session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role], *, restores: bool
+) -> None:
+    record = session.stored
+    own = record if record and (record.points or record.result or record.removed) else None
+    path = result.path if _is_only_copy(result, own) and not restores else result.unreviewed
+    with naming(path, path.name):
+        tracks = read_tracks(path)
+    check_video(tracks, session.clip, path.name)
+    is_reviewed = path == result.path and bool(result.review)
+    is_untouched = not (own or session.edited)
+    with session.derived() if is_untouched else nullcontext():  # it needs no copy of its result
+        if not result.contents.run:
+            _open(session, tracks, result.path.name)
+        elif not (is_reviewed or restores) and _can_replay(session, result, tracks):
+            _replay(session, tracks)
+        else:
+            is_same = _last_result(session).startswith(f"{result.origin} ")
+            run = Run(_as_named(tracks, scheme, renamed), is_same, is_reviewed, scheme.look_alike)
+            _take(session, result, run, restores=restores, is_untouched=is_untouched)
+        if _ends_early(session, result):
+            session.shorten(result.contents.num_frames)
+
+
+def lacks_points(session: Session, result: Result) -> bool:
+    """Tell whether the user has removed points that a detector's result has, without loading the session."""
+    with session.lock:
+        if session.is_loaded:
+            num_points = sum(point.has_track for point in session.detected_points())
+        elif (record := session.stored) is not None and record.result:
+            num_points = sum(
+                one.get("kind") == Kind.DETECTED and bool(one.get("tracks")) for one in record.points
+            )
+        else:
+            return False
+    return bool(result.contents.run) and num_points < result.contents.num_points
 
 
 def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
@@ -76,24 +101,10 @@ def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
     return is_current and bool(record.points) and not has_columns
 
 
-def _apply(
-    session: Session,
-    result: Result,
-    tracks: TrackResult,
-    scheme: Scheme,
-    renamed: Mapping[Role, Role],
-    *,
-    is_reviewed: bool,
-) -> None:
-    if not result.contents.run:  # it has all points, and only named ones would replace their namesakes
-        session.edit(points={key: point for key, point in session.points.items() if point.name})
-        open_tracks(session, tracks, result.path.name)
-    elif not is_reviewed and _can_replay(session, result, tracks):
-        _replay(session, tracks)
-    else:
-        _take(session, tracks, scheme, renamed, is_reviewed=is_reviewed)
-    if _ends_early(session, result):
-        session.shorten(result.contents.num_frames)
+def _open(session: Session, tracks: TrackResult, name: str) -> None:
+    """Take tracks that the app has made. They have all points, but only named ones replace namesakes."""
+    session.edit(points={key: point for key, point in session.points.items() if point.name})
+    open_tracks(session, tracks, name)
 
 
 def _is_new(session: Session, result: Result) -> bool:
@@ -138,42 +149,14 @@ def _can_replay(session: Session, result: Result, tracks: TrackResult) -> bool:
 
 
 def _replay(session: Session, result: TrackResult) -> None:
-    """Make lost tracks again from the exchanges, the labels and the answers."""
-    assert session.stored is not None
-    entries = _entries(session, result)
+    """Make lost tracks again from the exchanges and the labels."""
+    entries = entries_in_video(session, result)
     tracks = {key: entries[:, one.column] for key, one in session.points.items() if one.column is not None}
     for t, partners in session.work.exchanges:
         pairs = [pair for pair in partners.items() if tracks.keys() >= set(pair)]
         tracks |= {key: np.concatenate([tracks[key][:t], tracks[other][t:]]) for key, other in pairs}
-    described = {entry["id"]: entry for entry in session.stored.points}
-    session.amend(
-        _answered(point, tracks[point.key], described[point.key]) for point in _lost_points(session)
-    )
-
-
-def _answered(point: Point, detected: np.ndarray, entry: PointEntry) -> Point:
-    """Put a point's labels and its settled intervals into a copy of the detector's track."""
-    labels = point.with_wrong([]).labels
-    track = _through(labels, detected)
-    is_right = detected["visible"].copy()
-    for t, x, y in labels:
-        track["stale"][t] = dist(detected["tracks"][t], (x, y)) > MOVED_PX or not detected["visible"][t]
-        if track["stale"][t]:  # spreading has moved these positions, and does so again
-            is_right[max(0, t - REACH) : t + REACH + 1] = False
-    for key, confidence in SETTLED.items():
-        is_settled = np.zeros(len(track), bool)
-        for first, last in entry.get(key, ()):
-            is_settled[first : last + 1] = is_right[first : last + 1] | (confidence != APPROVED)
-        track["confidence"][is_settled] = confidence
-        track["visible"][is_settled] = confidence == APPROVED
-    return _with_replaced(replace(point, track=track), detected)
-
-
-def _entries(session: Session, result: TrackResult) -> np.ndarray:
-    """Place a result among all frames of the video, as (T, N) entries of ``TRACK``."""
-    entries = np.zeros((session.clip.num_frames, result.visible.shape[1]), TRACK)
-    entries[list(frame_numbers(result))] = entries_of(result)
-    return entries
+    points = [point.with_detected(tracks[point.key]) for point in _lost_points(session)]
+    session.amend(replace(point, answered=point.answered.seen_again(point.track)) for point in points)
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -190,49 +173,31 @@ def _ends_early(session: Session, result: Result) -> bool:
     return False
 
 
-def _take(
-    session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role], *, is_reviewed: bool
-) -> None:
-    """Begin with new tracks, which get the labels and the marks."""
-    if result.queries is not None or not (result.names and result.individuals and result.parts):
+def _as_named(tracks: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> TrackResult:
+    if tracks.queries is not None or not (tracks.names and tracks.individuals and tracks.parts):
         raise UserError("its result file is not a detector's")
-    roles = list(zip(result.individuals, result.parts, strict=True))
-    names, roles = present_names(result.names, roles, scheme, renamed)
-    session.check_room(names)
-    order = np.arange(len(names))
-    if not scheme.look_alike or share_detected(session.work) == 1:  # else the labels are in any order
-        order = order_by_labels(result, names, session.points)
-        result = in_order(result, order)
-    entries = _entries(session, result)
-
-    keys_by_name = {normalize("NFC", point.name): key for key, point in session.points.items()}
-    keys = [keys_by_name.get(normalize("NFC", name)) for name in names]
-    _sort_answers(session, result, keys, look_alike=scheme.look_alike)
-    points = session.points
-
-    # With those that are marked as wrong: they count again if the mark is removed.
-    labels: list[list[Anchor]] = [points[key].with_wrong([]).labels if key else [] for key in keys]
-    for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
-        if keys[n] is None and provenance is Provenance.PLACED:  # else the user may have removed it since
-            labels[n].append(session.clip.anchor(int(t), x, y))
-    tracks = [(name, tuple(labels[n]), _through(labels[n], entries[:, n])) for n, name in enumerate(names)]
+    roles = list(zip(tracks.individuals, tracks.parts, strict=True))
+    names, roles = present_names(tracks.names, roles, scheme, renamed)
     individuals, parts = zip(*roles, strict=True)
-    added = session.add_tracks(tracks, Kind.DETECTED, individuals, parts, exchanges=())
-    # All videos export their points in the detector's order, whichever were labelled first.
-    session.edit(points={key: session.points[key] for key in added} | session.points)
-    session.amend(session.points[key].with_wrong(point.wrong) for key, point in points.items() if point.wrong)
-    session.amend(
-        replace(
-            _with_replaced(session.points[key], entries[:, n]), column=None if is_reviewed else int(order[n])
-        )
-        for n, key in enumerate(added)
-    )
+    return replace(tracks, names=tuple(names), individuals=individuals, parts=parts)
 
 
-def _with_replaced(point: Point, detected: np.ndarray) -> Point:
-    """Note where the detector had the labels that have yet to spread, which protects its right frames."""
-    frames = np.flatnonzero(point.track["stale"] & detected["known"]).tolist()
-    return replace(point, replaced={t: tuple(detected["tracks"][t].tolist()) for t in frames})
+def _take(session: Session, result: Result, run: Run, *, restores: bool, is_untouched: bool) -> None:
+    """Take new tracks, without the points and the labels that the user has removed. Fixed points stay."""
+    work = session.work
+    names = {normalize("NFC", name) for name in run.tracks.names or ()}
+    keys = session.keys_by_name()
+    missing = names - keys.keys()
+    left_out = {name for name, key in keys.items() if work.points[key].kind is Kind.FIXED}
+    if share_detected(work) and not restores:
+        left_out |= missing & work.removed
+    unknown = () if _last_result(session) == result.identity else missing - work.removed
+    take(session, run, left_out=left_out, labelled=names if is_untouched else unknown)
+
+
+def _last_result(session: Session) -> str:
+    """Identify the result from which a session has, or has had, its tracks."""
+    return session.result or (session.stored.result if session.stored else "")
 
 
 def present_names(
@@ -246,25 +211,3 @@ def present_names(
             roles[n] = renamed[role]
             names[n] = present[roles[n]]
     return names, roles
-
-
-def _sort_answers(session: Session, result: TrackResult, keys: list[int | None], *, look_alike: bool) -> None:
-    """Give the marks on tracks, or the first labels of animals that look alike, to the result's animals."""
-    columns = columns_by_animal(result)
-    if len(columns) < 2 or None in keys or result.frames is not None:
-        return
-    by_animal = np.array(keys)[columns]
-    followed = result.tracks.numpy()[:, columns]
-    if share_detected(session.work) == 1:
-        session.amend(sorted_marks(session.points, by_animal, followed).values())
-    elif look_alike:
-        session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
-
-
-def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:
-    """Put labels into a copy of a track. Those that it missed are stale, until they have been spread."""
-    track = track.copy()
-    for t, x, y in labels:
-        is_missed = dist(track["tracks"][t], (x, y)) >= CLICK_PX or not track["visible"][t]
-        track[t] = (x, y), True, 1.0, True, is_missed
-    return track

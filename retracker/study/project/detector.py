@@ -1,8 +1,8 @@
 """Which of a detector's animals is which, by the labels and marks of a video."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import groupby, pairwise
 from typing import NamedTuple
 from unicodedata import normalize
 
@@ -15,6 +15,7 @@ from retracker.detection.labels.merging import CLEARLY
 from retracker.detection.spreading import REACH
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.track_files import frame_numbers
+from retracker.study.project.intervals import covered
 from retracker.study.project.point_names import individuals_and_parts
 from retracker.study.project.points import TRACK_FIELDS, Point
 from retracker.types import VideoTracks
@@ -27,6 +28,41 @@ class Exchange(NamedTuple):
 
     t: int
     partners: Mapping[int, int]  # for the key of each of their points, that of the other animal's
+
+
+def followed_orders(
+    former: Float[np.ndarray, "T A P 2"], followed: Float[np.ndarray, "T A P 2"], keyframes: Collection[int]
+) -> Int[np.ndarray, "T A"]:
+    """Find each animal of a detector's former tracks (NaN where unknown) among those of its next run.
+
+    The last order holds for the frames that are new, until the animals are nearest before a keyframe.
+    """
+    num_frames, num_animals = followed.shape[:2]
+    orders = np.tile(np.arange(num_animals), (num_frames, 1))
+    offsets = [np.linalg.norm(followed - former[:, [animal]], axis=-1) for animal in range(num_animals)]
+    distances = np.nansum(np.stack(offsets, 1), axis=-1)  # T A A
+    known = np.flatnonzero(np.isfinite(former).any((1, 2, 3)))
+    order = np.arange(num_animals)
+    for t, stop in pairwise([*known.tolist(), num_frames]):
+        if (distances[t].min(1) < distances[t, range(num_animals), order]).any():
+            order = linear_sum_assignment(distances[t] - STAYS * np.eye(num_animals)[order])[1]
+        orders[t:stop] = order
+    if later := [t for t in keyframes if len(known) and t > known[-1]]:
+        between = followed[known[-1] : min(later) + 1, order != np.arange(num_animals)]
+        apart = np.linalg.norm(between[:, :, None] - between[:, None], axis=-1).sum((1, 2, 3))
+        orders[known[-1] + max(1, int(apart.argmin())) :] = np.arange(num_animals)
+    return orders
+
+
+def exchanges_of(orders: Int[np.ndarray, "T A"], keys: Int[np.ndarray, "A P"]) -> tuple[Exchange, ...]:
+    """List the exchanges that put animals into these orders. A key of 0 stands for no point."""
+    before = np.vstack([np.arange(orders.shape[1]), orders[:-1]])
+    exchanges = []
+    for t in np.flatnonzero((orders != before).any(1)).tolist():
+        others = keys[before[t].argsort()[orders[t]]]
+        pairs = zip(keys.ravel().tolist(), others.ravel().tolist(), strict=True)
+        exchanges.append(Exchange(t, {key: other for key, other in pairs if key and other and key != other}))
+    return tuple(exchanges)
 
 
 def sorted_labels(
@@ -90,22 +126,25 @@ def order_by_labels(
 def sorted_marks(
     points: dict[int, Point], keys: Int[np.ndarray, "A P"], followed: Float[np.ndarray, "T A P 2"]
 ) -> dict[int, Point]:
-    """Keep the marks for wrong and hidden points on their animals, which new tracks may name otherwise.
+    """Keep the marks and the answered intervals on their animals, which new tracks may name otherwise.
 
     A frame with a label keeps its names.
     """
     own = [points[key] for key in keys.ravel().tolist()]
     is_marked = np.zeros((len(followed), len(own)), bool)
     for n, point in enumerate(own):
+        is_marked[:, n] = covered(point.wrong + point.answered.hidden, len(followed))
         is_marked[list(point.occluded), n] = True
-        for first, last in point.wrong:
-            is_marked[first : last + 1, n] = True
-    is_marked[[anchor.t for point in own for anchor in point.labels]] = False
+    is_answered = is_marked.any(1) | covered(
+        [one for point in own for one in point.answered.right], len(followed)
+    )
+    is_answered[[anchor.t for point in own for anchor in point.labels]] = False
+    shown = [point.shown for point in own]
 
     def order_in(t: int) -> list[int]:
-        if not is_marked[t].any() or not all(point.track["known"][t] for point in own):
+        if not is_answered[t] or not all(track["known"][t] for track in shown):
             return []
-        former = np.array([point.track["tracks"][t] for point in own])
+        former = np.array([track["tracks"][t] for track in shown])
         former[is_marked[t]] = np.nan  # these may lie on any animal
         offsets = followed[t, :, None] - former.reshape(followed.shape[1:])
         distances = np.nansum(np.linalg.norm(offsets, axis=-1), axis=-1)  # A A

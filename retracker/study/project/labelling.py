@@ -54,6 +54,7 @@ def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer
 def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:
     """Give points the names and animals of a changed scheme, also in the history."""
     successors, names = before.successors(after), after.points
+    new_names = {before.points[role]: names[successor] for role, successor in successors.items()}
 
     def renamed(work: Work) -> Work:
         points = points_of(work, after)
@@ -65,13 +66,14 @@ def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:
             for role, point in points.items()
             if (point.name, point.individual, point.part) != (names[role], *role)
         }
-        return replace(work, points=work.points | changed)
+        removed = frozenset(new_names.get(name, name) for name in work.removed)
+        return replace(work, points=work.points | changed, removed=removed)
 
     session.rewrite(renamed)
 
 
 def exchange(session: Session, keys: Sequence[int], t: int) -> None:
-    """From frame ``t`` on, exchange the animals of two points, with their tracks and labels."""
+    """Exchange the animals of two points, with their labels, from frame ``t`` to the end of their tracks."""
     session.clip.check_frame(t)
     animals = {session.point(key).individual for key in keys} - {None, "", NO_ANIMAL}
     if len(animals) != 2:
@@ -84,7 +86,8 @@ def exchange(session: Session, keys: Sequence[int], t: int) -> None:
     if any(point.kind is not Kind.DETECTED for pair in pairs for point in pair):
         raise Conflict("only animals that a detector has found can be exchanged")
     pairs += [(other, one) for one, other in pairs]
-    frames = range(t, session.clip.num_frames)
+    known = np.flatnonzero(np.any([one.unlabelled["known"] for one, _ in pairs if one.has_track] or [[]], 0))
+    frames = range(t, max(t, known[-1] + 1) if len(known) else session.clip.num_frames)
     session.edit(
         points=session.points | {one.key: one.spliced(other, frames) for one, other in pairs},
         exchanges=(*session.work.exchanges, Exchange(t, {one.key: other.key for one, other in pairs})),

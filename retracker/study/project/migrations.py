@@ -1,4 +1,8 @@
-"""Projects up to version 7, in which each video has a copy of its setup in its own pixels."""
+"""Earlier projects.
+
+Up to version 7, each video has a copy of its setup in its own pixels. Up to version 8, the intervals that a
+review has settled are only marked in the confidences of the tracks.
+"""
 
 import json
 from collections import defaultdict
@@ -13,6 +17,10 @@ from typing import Any
 
 from retracker.media.files import sample_of
 from retracker.media.labels.formats.project import videos_of
+from retracker.results.review import APPROVED, DISMISSED
+from retracker.study.project.intervals import covered
+from retracker.study.project.points import Point
+from retracker.study.project.records import PointEntry
 from retracker.study.setup.entries import ON_ENTRY, setup_entries, setup_from
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
@@ -50,6 +58,17 @@ def migrated(project: Json) -> Json:
 
     first, *others = map(_video, videos, links, strict=True)
     return first | {"others": others, "setups": {key: setup_entries(setup) for key, setup in setups.items()}}
+
+
+def with_earlier_answers(point: Point, entry: PointEntry) -> Point:
+    """Give a point the intervals that its track marks, or that a study has noted if the track is lost."""
+    if point.has_track:
+        return point.with_marked_intervals()
+    marked = point.track.copy()
+    marked["confidence"][covered(entry.get("approved", ()), len(marked))] = APPROVED
+    marked["confidence"][covered(entry.get("dismissed", ()), len(marked))] = DISMISSED
+    answered = replace(point, track=marked).with_marked_intervals().answered
+    return replace(point, answered=replace(answered, seen=None))
 
 
 def with_background(

@@ -101,6 +101,7 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     individuals, parts = (own and [own[n] for n in columns] for own in (result.individuals, result.parts))
     points = [(names[n], anchors[n], tracks[n]) for n in columns]
     keys = session.add_tracks(points, kind, individuals, parts, **changes)
+    session.amend(session.points[key].with_marked_intervals() for key in keys)
     _mark_rejected(session, dict(zip(columns, keys, strict=True)), result)
 
 

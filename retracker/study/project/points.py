@@ -1,4 +1,4 @@
-"""A point with its query, corrections and track."""
+"""A point: what a person has said of it, and apart from that its track, which machines compute."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,12 +16,12 @@ from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
 from retracker.results.review import APPROVED, SURE_FRAMES, UNSURE
 from retracker.study.errors import UserError
+from retracker.study.project.intervals import MOVED_PX, Answered, covered, joined
 from retracker.tracking.keyframes import plan_correction
 from retracker.types import Tracks
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
-MOVED_PX = 0.01  # an anchor that is nearer to the old track confirms it
 # A point in one frame: the fields of ``Tracks``; whether it was tracked or placed by the user there; and
 # whether that position is stale: it has yet to be fused with the track from a later anchor.
 TRACK_FIELDS = ("tracks", "visible", "confidence")
@@ -61,21 +61,31 @@ class Segment(NamedTuple):
 
 @dataclass(frozen=True)
 class Point:
-    """A point: its anchors (the query, then its corrections) in the order of their frames, and its track."""
+    """A point with its anchors (the query, then its corrections) in the order of their frames.
+
+    Tracking replaces only what machines have computed. People see that with their answers, as ``shown``.
+    """
 
     key: int
     hue: float  # degrees
     anchors: tuple[Anchor, ...]
-    track: Shaped[np.ndarray, " T"]  # of TRACK; tracking writes into it
+    track: Shaped[np.ndarray, " T"]  # of TRACK, through the anchors; tracking writes into it
     name: str = ""  # empty: it is shown by its key
-    wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that the user has rejected
-    origin: object = None  # tells apart tracks from files, which may have the same anchors
-    before: Point | None = field(default=None, repr=False)  # as it was before its latest corrections
     kind: Kind = Kind.TRACKED
     individual: str | None = None  # if its file or its detector tells animals apart
-    # The frames in which the user says that it is hidden, each with its estimated (x, y) or with ().
-    occluded: Mapping[int, tuple[float, ...]] = field(default_factory=dict)
     part: str = ""  # what it is of its individual; if it is left out, its name
+
+    # What else the user has said.
+    wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that are rejected
+    # The frames in which it is hidden, each with its estimated (x, y) or with ().
+    occluded: Mapping[int, tuple[float, ...]] = field(default_factory=dict)
+    answered: Answered = Answered()
+
+    # What else machines have computed.
+    origin: object = None  # tells apart tracks from files, which may have the same anchors
+    before: Point | None = field(default=None, repr=False)  # as it was before its latest corrections
+    # A detected track without the labels that came later, and without their spreading. None: the track.
+    detected: Shaped[np.ndarray, " T"] | None = field(default=None, repr=False)
     # By frame, the detected (x, y) that a label has replaced. It guides spreading.
     replaced: Mapping[int, tuple[float, ...]] = field(default_factory=dict, repr=False)
     column: int | None = None  # of the detector's result from which its track was taken, before any exchange
@@ -89,6 +99,16 @@ class Point:
         return Point(key, hue, (), np.zeros(num_frames, TRACK)).corrected(anchor)
 
     @property
+    def shown(self) -> Shaped[np.ndarray, " T"]:
+        """Its track under the intervals that were answered. Do not write into it."""
+        return self.answered.over(self.track, self.anchors)
+
+    @property
+    def unlabelled(self) -> Shaped[np.ndarray, " T"]:
+        """A detected point's track as the detector has given it."""
+        return self.track if self.detected is None else self.detected
+
+    @property
     def colour(self) -> list[int]:
         """RGB, 0..255: on the page and in videos."""
         angle = np.deg2rad(self.hue)
@@ -99,13 +119,14 @@ class Point:
         """A copy with a new anchor, which is to be tracked again between the anchors before and after it.
 
         The track after the anchor is dropped. That before it is stale, or dropped if it was tracked backward.
-        So is a wrong stretch that holds the anchor, which loses its mark between those two anchors.
+        So is a wrong stretch that holds the anchor, which loses its mark between those two anchors. An
+        answered interval ends at it.
         A fixed point moves, and a detected one keeps its other frames. A prediction replaces no label.
         """
         if isinstance(anchor, Predicted) and any(label.t == anchor.t for label in self.labels):
             return self
         if anchor.t in self.occluded:
-            return self if isinstance(anchor, Predicted) else self.without_label(anchor.t).corrected(anchor)
+            return self if isinstance(anchor, Predicted) else self._unhidden(anchor.t).corrected(anchor)
         if self.kind is Kind.FIXED:
             return self.restarted(Kind.FIXED, [anchor])
         if self.kind is Kind.DETECTED:
@@ -129,52 +150,74 @@ class Point:
             anchors=tuple(sorted([*others, anchor])),
             track=track,
             wrong=tuple(wrong),
+            answered=self.answered.without(anchor.t).ended_at(anchor.t),
             before=before if tuple(wrong) == self.wrong else None,
         )
 
     def _with_keyframe(self, anchor: Anchor) -> Point:
         """The frame is stale until the label has spread, and is no longer marked as wrong."""
-        track = self.track.copy()
-        if any(old.t == anchor.t and dist(old, anchor) > MOVED_PX for old in self.labels):
-            track = self._unsettled(anchor.t)
-        track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, True
-        others = [old for old in self.anchors if old.t != anchor.t]
-        earlier = [(first, min(last, anchor.t - 1)) for first, last in self.wrong if first < anchor.t]
-        later = [(max(first, anchor.t + 1), last) for first, last in self.wrong if last > anchor.t]
+        t = anchor.t
+        if any(old.t == t and dist(old, anchor) > MOVED_PX for old in self.labels):
+            return self.without_label(t)._with_keyframe(anchor)
+        track, shown = self.track.copy(), self.shown[t]
+        track[t] = (anchor.x, anchor.y), True, 1.0, True, True
+        earlier = [(first, min(last, t - 1)) for first, last in self.wrong if first < t]
+        later = [(max(first, t + 1), last) for first, last in self.wrong if last > t]
         replaced = {t: xy for t, xy in self.replaced.items() if self.track["stale"][t : t + 1].any()}
-        if self.track["known"][anchor.t] and not self.track["stale"][anchor.t]:
-            replaced[anchor.t] = tuple(self.track["tracks"][anchor.t].tolist())
-        anchors = tuple(sorted([*others, anchor]))
-        return replace(self, anchors=anchors, track=track, wrong=(*earlier, *later), replaced=replaced)
+        if shown["known"] and not shown["stale"]:
+            replaced[t] = tuple(shown["tracks"].tolist())
+        return replace(
+            self,
+            anchors=tuple(sorted([*(old for old in self.anchors if old.t != t), anchor])),
+            wrong=(*earlier, *later),
+            track=track,
+            detected=self.unlabelled if self.has_track else None,
+            replaced=replaced,
+        )
 
-    def _unsettled(self, t: int) -> Shaped[np.ndarray, " T"]:
-        """Copy the track, with doubt where the label of frame ``t``, which is taken back, may have spread."""
-        track = self.track.copy()
-        near = track["confidence"][max(0, t - REACH) : t + REACH + 1]
-        near[near == np.float32(APPROVED)] = UNSURE / 2
-        return track
+    def with_detected(
+        self, detected: Shaped[np.ndarray, " T"], frames: slice = slice(None), within_px: float = MOVED_PX
+    ) -> Point:
+        """A copy with a detector's track in some frames. The labels that it misses have yet to spread."""
+        track, replaced = self.track.copy(), dict(self.replaced)
+        track[frames] = detected[frames]
+        start, stop, _ = frames.indices(len(track))
+        # With those that are marked as wrong: they count again if the mark is removed.
+        for t, x, y in self.with_wrong([]).labels:
+            if start - REACH <= t < stop + REACH:
+                own = detected[t]
+                is_missed = not own["visible"] or dist(own["tracks"], (x, y)) > within_px
+                track[t] = (x, y), True, 1.0, True, is_missed
+                replaced |= {t: tuple(own["tracks"].tolist())} if is_missed and own["known"] else {}
+        return replace(self, track=track, detected=detected if self.anchors else None, replaced=replaced)
 
     def hidden_in(self, t: int) -> Point:
         """A copy that is hidden in a frame, whatever its track says."""
-        estimate = tuple(self.track["tracks"][t].tolist()) if self.track["known"][t] else ()
-        return replace(self.without_label(t), occluded={**self.occluded, t: estimate})
+        shown = self.shown[t]
+        estimate = tuple(shown["tracks"].tolist()) if shown["known"] else ()
+        point = self if self.kind is Kind.FIXED or t in self.occluded else self.without_label(t)
+        return replace(point, occluded={**self.occluded, t: estimate})
+
+    def _unhidden(self, t: int) -> Point:
+        return replace(self, occluded={frame: xy for frame, xy in self.occluded.items() if frame != t})
 
     def without_label(self, t: int) -> Point:
-        """A copy that has no answer in a frame. What an anchor led to is open again."""
-        occluded = {frame: estimate for frame, estimate in self.occluded.items() if frame != t}
+        """A copy that has no answer in a frame, nor anything that followed from it."""
         anchors = tuple(anchor for anchor in self.anchors if anchor.t != t)
+        point = replace(self._unhidden(t), anchors=anchors, answered=self.answered.without(t))
         if len(anchors) == len(self.anchors):
-            return replace(self, occluded=occluded)
+            return point
+        if self.kind is Kind.DETECTED and self.has_track:
+            is_wrong = covered(self.wrong, len(self.track) + 1)
+            if is_wrong[t - 1] and is_wrong[t + 1]:  # the label has divided this mark
+                point = point.with_wrong([*self.wrong, (t, t)])
+            near = slice(max(0, t - REACH - 1), t + REACH + 2)  # spreading casts doubt one frame further
+            return point.with_detected(without_keyframes(self.unlabelled, [t]), near)
         track = self.track.copy()
-        if self.kind is Kind.DETECTED:
-            track = self._unsettled(t)
-            track[t] = track["tracks"][t], False, 0.0, self.has_track, True
-        else:
-            start = max((anchor.t + 1 for anchor in anchors if anchor.t < t), default=0)
-            end = min((anchor.t for anchor in anchors if anchor.t > t), default=len(track))
-            track["known"][start:end] = False
-        kind = self.kind if anchors else Kind.DETECTED
-        return replace(self, anchors=anchors, occluded=occluded, track=track, kind=kind, before=None)
+        start = max((anchor.t + 1 for anchor in anchors if anchor.t < t), default=0)
+        end = min((anchor.t for anchor in anchors if anchor.t > t), default=len(track))
+        track["known"][start:end] = track["stale"][t] = False
+        return replace(point, track=track, kind=self.kind if anchors else Kind.DETECTED, before=None)
 
     def with_answers_of(self, former: Point) -> Point:
         """A copy with what the user said of the point that it replaces, where it has no label of its own."""
@@ -184,25 +227,56 @@ class Point:
         for t, x, y in labels:
             track[t] = (x, y), True, 1.0, True, False
         anchors = {anchor.t: anchor for anchor in (*self.anchors, *labels)}
-        occluded = {t: estimate for t, estimate in former.occluded.items() if t not in anchors}
-        return replace(self, anchors=tuple(sorted(anchors.values())), track=track, occluded=occluded)
+        return replace(
+            self,
+            anchors=tuple(sorted(anchors.values())),
+            occluded={t: estimate for t, estimate in former.occluded.items() if t not in anchors},
+            answered=former.answered.for_other_track(),
+            track=track,
+            detected=self.track if self.kind is Kind.DETECTED and labels else None,
+        )
+
+    def with_marked_intervals(self) -> Point:
+        """A copy that takes as answers what a review has left in the confidences of its track."""
+        anchors = [anchor.t for anchor in self.anchors]
+        return replace(self, answered=self.answered.with_marks_of(self.track, anchors, self.occluded))
 
     def spliced(self, other: Point, frames: range) -> Point:
-        """A copy with the track, the labels and the marks of another point in some frames."""
-        start, stop = frames.start, frames.stop
+        """A copy with the track, the labels and the answers of another point in some frames."""
+        start, stop, num_frames = frames.start, frames.stop, len(self.track)
+        pieces = (self, 0, start), (other, start, stop), (self, stop, num_frames)
         anchors: list[Anchor] = []
         occluded = {}
         wrong = []
-        tracks = []
-        for point, begin, end in ((self, 0, start), (other, start, stop), (self, stop, len(self.track))):
+        for point, begin, end in pieces:
             anchors += [anchor for anchor in point.anchors if begin <= anchor.t < end]
             occluded.update({t: estimate for t, estimate in point.occluded.items() if begin <= t < end})
             wrong += [(max(first, begin), min(last, end - 1)) for first, last in point.wrong]
-            tracks.append(point.track[begin:end])
+        is_labelled = self.detected is not None or other.detected is not None
+        detected = [point.unlabelled[begin:end] for point, begin, end in pieces]
         whole = replace(
-            self, anchors=tuple(anchors), occluded=occluded, track=np.concatenate(tracks), origin=object()
+            self,
+            anchors=tuple(anchors),
+            occluded=occluded,
+            answered=joined([point.answered.within(begin, end) for point, begin, end in pieces]),
+            track=np.concatenate([point.track[begin:end] for point, begin, end in pieces]),
+            detected=np.concatenate(detected) if is_labelled else None,
+            origin=object(),
         )
         return whole.with_wrong((first, last) for first, last in wrong if first <= last)
+
+    def shortened(self, num_frames: int) -> Point:
+        """A copy with only its first frames."""
+        answered = self.answered.within(0, num_frames)
+        return replace(
+            self,
+            anchors=tuple(anchor for anchor in self.anchors if anchor.t < num_frames),
+            occluded={t: estimate for t, estimate in self.occluded.items() if t < num_frames},
+            answered=replace(answered, seen=None if answered.seen is None else answered.seen[:num_frames]),
+            track=self.track[:num_frames],
+            detected=None if self.detected is None else self.detected[:num_frames],
+            before=None,
+        ).with_wrong((first, min(last, num_frames - 1)) for first, last in self.wrong if first < num_frames)
 
     def restarted(self, kind: Kind, anchors: Iterable[Anchor]) -> Point:
         """A point of this kind that is known only at these anchors; a fixed one is known throughout."""
@@ -329,7 +403,7 @@ class Point:
             return self
         is_same = all(
             getattr(other, name) == getattr(self, name)
-            for name in ("name", "individual", "part", "wrong", "occluded")
+            for name in ("name", "individual", "part", "wrong", "occluded", "answered")
         )
         return other if is_same else replace(self, track=other.track)
 
@@ -345,6 +419,17 @@ class Point:
         reach = span if backward else range(self.anchors[0].t, span.stop)
         for frames in plan_correction((anchor.t for anchor in self.anchors), changed, reach):
             yield Segment(self.key, tuple(anchor for anchor in self.anchors if anchor.t in frames), frames)
+
+
+def without_keyframes(detected: Shaped[np.ndarray, " T"], frames: Iterable[int]) -> Shaped[np.ndarray, " T"]:
+    """Doubt a detector's track where it was led through labels that have been taken back since."""
+    if not (led := [t for t in frames if detected["confidence"][t] == 1]):
+        return detected
+    detected = detected.copy()
+    for t in led:
+        near = detected["confidence"][max(0, t - REACH) : t + REACH + 1]
+        near[near == np.float32(APPROVED)] = detected["confidence"][t] = UNSURE / 2
+    return detected
 
 
 def track_json(track: Shaped[np.ndarray, " L"]) -> dict[str, Any]:

@@ -35,6 +35,7 @@ from retracker.study.project.points import MAX_NAME, TRACK, TRACK_FIELDS, Point,
 from retracker.study.project.records import VideoRecord
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work, new_setup_key
+from retracker.study.project.stored_tracks import DIFFERENCE, LAYERS, StoredTrack
 from retracker.study.project.stored_work import UNREADABLE, record_of_work, work_of
 from retracker.study.setup.entries import Entries, setup_entries, setup_from
 from retracker.study.setup.links import SetupLink
@@ -100,7 +101,7 @@ def _write_work(archive: zipfile.ZipFile, prefix: str, session: Session) -> Vide
     with session.lock:
         clip, points = session.clip, list(session.points.values())
         record = record_of_work(session)
-        tracks = [point.track.copy() for point in points]
+        tracks = list(map(StoredTrack.of, points))
     archive.writestr(prefix + TRACKS, _packed(points, tracks, clip))
 
     with suppress(OSError):  # a video that was moved away or replaced must not cost the labels
@@ -113,8 +114,12 @@ def is_in_place(video: ListedVideo) -> bool:
     return video.path.is_file() and video.path.stat().st_size == video.num_bytes
 
 
-def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: SessionClip) -> bytes:
-    arrays: dict[str, Any] = {name: np.stack([one[name] for one in tracks], 1) for name in ARRAYS if tracks}
+def _packed(points: Sequence[Point], tracks: Sequence[StoredTrack], clip: SessionClip) -> bytes:
+    arrays: dict[str, Any] = {
+        name: np.stack([one.shown[name] for one in tracks], 1) for name in ARRAYS if tracks
+    }
+    for point, track in zip(points, tracks, strict=True):
+        arrays |= track.arrays(point.key)
     file = BytesIO()
     np.savez_compressed(
         file, **arrays, ids=[p.key for p in points], names=[p.name for p in points], size=clip.size
@@ -124,7 +129,8 @@ def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: Session
 
 def max_bytes(num_frames: int, num_points: int) -> int:
     """An upper bound on a project's size without the video."""
-    return TRACK.itemsize * num_frames * num_points + 2**10 * num_points + 2**16
+    per_position = TRACK.itemsize + len(LAYERS) * DIFFERENCE.itemsize
+    return per_position * num_frames * num_points + 2**11 * num_points + 2**16
 
 
 def digest_of(path: Path) -> str:
@@ -261,7 +267,7 @@ class Project:
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
         return work, "" if same else remark
 
-    def _tracks(self, archive: zipfile.ZipFile, clip: SessionClip) -> dict[int, np.ndarray]:
+    def _tracks(self, archive: zipfile.ZipFile, clip: SessionClip) -> dict[int, StoredTrack]:
         entries = self.record.points
         if self.study or not entries:
             return {}
@@ -277,6 +283,6 @@ class Project:
                 if values.shape != tracks[name].shape or not np.isfinite(values).all():
                     raise ValueError("its tracks do not fit its points")
                 tracks[name] = values
-        if ((tracks["confidence"] < 0) | (tracks["confidence"] > 1)).any():
-            raise ValueError("its confidences are no probabilities")
-        return dict(enumerate(tracks))
+            if ((tracks["confidence"] < 0) | (tracks["confidence"] > 1)).any():
+                raise ValueError("its confidences are no probabilities")
+            return {n: StoredTrack.read(tracks[n], stored, entry["id"]) for n, entry in enumerate(entries)}

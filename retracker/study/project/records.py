@@ -31,16 +31,17 @@ class PointEntry(TypedDict):
     name: str
     hue: float
     anchors: Rows  # t, x, y
-    wrong: NotRequired[Rows]  # first and last frames, as also of approved and dismissed
+    wrong: NotRequired[Rows]  # first and last frames
     kind: NotRequired[str]
     individual: NotRequired[str]
     part: NotRequired[str]
     predicted: NotRequired[Sequence[int]]
     occluded: NotRequired[Rows]
+    intervals: NotRequired[Mapping[str, Rows]]  # "hidden" and "right": first, last and answered frames
     # How a study makes its track again from the detector's result.
     column: NotRequired[int]
     replaced: NotRequired[Rows]
-    approved: NotRequired[Rows]
+    approved: NotRequired[Rows]  # with dismissed, in place of the intervals up to version 8
     dismissed: NotRequired[Rows]
     tracks: NotRequired[str | None]  # the file that has the outcome
 
@@ -87,6 +88,7 @@ class VideoRecord:
     measuring: Measuring = Measuring()
     points: Sequence[PointEntry] = ()
     exchanges: tuple[Exchange, ...] = ()
+    removed: frozenset[str] = frozenset()  # the names of points
     suggested: frozenset[int] = frozenset()  # frames to label
     result: str = ""  # identifies the detector's result that was reviewed
     detected: float = 0.0  # the share of the chosen frames that it covers
@@ -102,6 +104,7 @@ class VideoRecord:
             measuring=Measuring().updated(about["measuring"], [point["id"] for point in points]),
             points=points,
             exchanges=tuple(Exchange(index(t), dict(partners)) for t, partners in about.get("exchanges", ())),
+            removed=frozenset(map(str, about.get("removed", ()))),
             suggested=frozenset(map(index, about.get("suggested", ()))),
             result=str(about.get("result", "")),
             detected=float(about.get("detected", 0)),
@@ -115,6 +118,7 @@ class VideoRecord:
             "measuring": self.measuring.to_json(),
             "points": self.points,
             "exchanges": self._exchange_rows,
+            "removed": sorted(self.removed),
             "suggested": sorted(self.suggested),
             "result": self.result,
             "detected": self.detected,

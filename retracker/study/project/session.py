@@ -45,6 +45,7 @@ class Work:
     link: SetupLink = SetupLink()
     measuring: Measuring = Measuring()
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
+    removed: frozenset[str] = frozenset()  # the names (NFC) of points that have had no tracks since
 
     @property
     def span(self) -> range:
@@ -57,7 +58,9 @@ class Work:
     def changed(self, **changes: Any) -> Work:
         """A copy with other fields; an angle goes with any of its points."""
         work = replace(self, **changes)
-        return replace(work, measuring=work.measuring.among(work.points))
+        gone = (point for key, point in self.points.items() if point.name and key not in work.points)
+        removed = work.removed.union(normalize("NFC", point.name) for point in gone)
+        return replace(work, measuring=work.measuring.among(work.points), removed=removed)
 
 
 class Step(NamedTuple):
@@ -254,7 +257,7 @@ class Session:
         names = numbered_within_frames([*names, *[""] * len(queries)][: len(queries)], queries)
         roles = individuals_and_parts(names, individuals, parts)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
-        keys = self._keys_by_name()
+        keys = self.keys_by_name()
         self.check_room(names)
         for anchor, name, hue, (individual, part) in zip_longest(queries, names, hues, roles):
             spelling = normalize("NFC", name)
@@ -280,7 +283,7 @@ class Session:
         """Add points with names, anchors and tracks, in place of their namesakes. Returns their keys."""
         points, keys = dict(self.points), count(self._next_key)
         added = []
-        named = self._keys_by_name()
+        named = self.keys_by_name()
         roles = individuals_and_parts([name for name, _, _ in tracks], individuals, parts)
         for (name, anchors, track), (individual, part) in zip(tracks, roles, strict=True):
             for t, x, y in anchors:
@@ -301,7 +304,8 @@ class Session:
             if key in self.points:
                 points[key] = points[key].with_answers_of(self.points[key])
             added.append(key)
-        self.edit(points=points, **changes)
+        removed = self.work.removed.difference(normalize("NFC", name) for name, _, _ in tracks)
+        self.edit(points=points, removed=removed, **changes)
         self._next_key = next(keys)
         return added
 
@@ -313,7 +317,7 @@ class Session:
     def check_room(self, names: Sequence[str]) -> None:
         """Raises UserError if points of these names are too many; a namesake needs no room of its own."""
         spellings = {normalize("NFC", name) for name in names if name}
-        num_new = names.count("") + len(spellings - self._keys_by_name().keys())
+        num_new = names.count("") + len(spellings - self.keys_by_name().keys())
         if len(self.points) + num_new > (most := MAX_POSITIONS // self.clip.num_frames):
             raise UserError(f"in a video of {self.clip.num_frames} frames there can be {most} points")
 
@@ -340,7 +344,7 @@ class Session:
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
-        if self._keys_by_name().get(normalize("NFC", name), key) != key:
+        if self.keys_by_name().get(normalize("NFC", name), key) != key:
             raise Conflict(f"there is already a point {name}")
         point = self.point(key)
         individual, part = meaning_of(name, self.points.values())
@@ -417,19 +421,9 @@ class Session:
         """Truncate to the frames that can be decoded: some videos have packets without a frame."""
 
         def cut(work: Work) -> Work:
+            points = {key: point.shortened(num_frames) for key, point in work.points.items()}
             points = {
-                key: replace(
-                    point,
-                    anchors=anchors,
-                    track=point.track[:num_frames],
-                    before=None,
-                    occluded={t: estimate for t, estimate in point.occluded.items() if t < num_frames},
-                ).with_wrong(
-                    (first, min(last, num_frames - 1)) for first, last in point.wrong if first < num_frames
-                )
-                for key, point in work.points.items()
-                if (anchors := tuple(anchor for anchor in point.anchors if anchor.t < num_frames))
-                or point.kind is Kind.DETECTED
+                key: point for key, point in points.items() if point.anchors or point.kind is Kind.DETECTED
             }
             chosen = Chosen(*(t if t is not None and t < num_frames else None for t in work.chosen))
             return work.changed(points=points, num_frames=num_frames, chosen=chosen)
@@ -460,7 +454,8 @@ class Session:
         self.touch([key for key, point in work.points.items() if self.points.get(key) is not point])
         self.work = work
 
-    def _keys_by_name(self) -> dict[str, int]:
+    def keys_by_name(self) -> dict[str, int]:
+        """Find the named points by their names in NFC."""
         return {normalize("NFC", point.name): key for key, point in self.points.items() if point.name}
 
     def point(self, key: int) -> Point:

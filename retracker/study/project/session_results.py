@@ -24,7 +24,7 @@ def result_of(
     are marked as wrong count as unknown.
     """
     points, clip, span = [session.points[key] for key in keys], session.clip, span or session.work.span
-    tracks = np.stack([point.track for point in points], axis=1)  # T N
+    tracks = np.stack([point.shown for point in points], axis=1)  # T N
     for n, point in enumerate(points):
         for first, final in point.wrong:
             tracks["known"][first : final + 1, n] = False

@@ -8,12 +8,11 @@ from jaxtyping import Bool, Complex
 from torch import nn
 
 from retracker.detection.body import Size, as_complex, as_xy
-from retracker.detection.detector import LEAST
 from retracker.detection.keyframes import Offers, corrected, credible, offers
 from retracker.detection.spreading import REACH, spread
 from retracker.media.agreement import same_place_px
 from retracker.media.sources import VideoFile
-from retracker.results.review import APPROVED, DISMISSED, UNSURE
+from retracker.results.review import APPROVED, UNSURE
 from retracker.study.project.clips import SessionClip
 from retracker.study.project.points import Anchor, Point
 from retracker.study.project.session import Session
@@ -69,35 +68,30 @@ def _offers(net: nn.Module, clip: SessionClip, frames: range, labels: Sequence[l
 
 
 def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Size) -> Point:
-    """Correct a point in the frames around its label of frame ``t``."""
-    track = point.track.copy()
+    """Correct a point's track in the frames around its label of frame ``t``, as far as it is shown wrong."""
+    track, shown = point.track.copy(), point.shown
     track["stale"][t] = False
-    if not track["visible"][t]:  # the label was taken back: the review is to ask about this frame
-        track["confidence"][t] = LEAST
-
-    near = track[frames.start : frames.stop, None, None]  # T A P, a view
-    detected = as_complex(near["tracks"])
-    detected[frames.index(t)] = complex(*point.replaced.get(t, UNKNOWN))
-    found = detected, near["confidence"]
+    before = as_complex(shown["tracks"])
+    before[t] = complex(*point.replaced.get(t, UNKNOWN))
+    rows = np.s_[frames.start : frames.stop, None, None]  # T A P
+    found = before[rows], shown["confidence"][rows]
     positions, confidence = corrected(found, credible(offered, found, size), size)
+
     answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
-    is_free = near["known"] & ~np.isin(np.array(frames), answered)[:, None, None]
-    # The tracker would follow what covers a hidden point. Only a label amid such frames overrules them.
-    is_dismissed = near["confidence"] == np.float32(DISMISSED)
-    if not is_dismissed[abs(np.array(frames) - t) == 1].all():
-        is_free &= ~is_dismissed
-    changes = is_free & (confidence == APPROVED)
+    is_free = track["known"][rows] & ~np.isin(np.array(frames), answered)[:, None, None]
+    changes = is_free & (confidence == APPROVED) & ((confidence != found[1]) | (positions != found[0]))
+    near = track[rows]  # a view
     near["tracks"][changes] = as_xy(positions)[changes]
     near["confidence"][changes] = APPROVED
     near["visible"][changes] = True
 
-    before = as_complex(point.track["tracks"])
-    before[t] = complex(*point.replaced.get(t, UNKNOWN))
-    is_refuted = _continues_error(before, as_complex(track["tracks"]), size)
-    is_refuted &= track["visible"] & (track["confidence"] != np.float32(APPROVED))
+    point = replace(point, track=track, detected=point.unlabelled)
+    shown = point.shown
+    is_refuted = _continues_error(before, as_complex(shown["tracks"]), size)
+    is_refuted &= shown["visible"] & (shown["confidence"] != np.float32(APPROVED))
     is_refuted[answered] = False
     track["confidence"][is_refuted] = track["confidence"][is_refuted].clip(max=UNSURE / 2)
-    return replace(point, track=track)
+    return point
 
 
 def _continues_error(

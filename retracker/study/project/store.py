@@ -6,6 +6,7 @@ from dataclasses import replace
 from fractions import Fraction
 from pathlib import Path
 from secrets import token_hex
+from typing import Final, cast
 
 import numpy as np
 
@@ -17,12 +18,15 @@ from retracker.study.project.clips import SessionClip
 from retracker.study.project.labelling import follow_scheme
 from retracker.study.project.points import TRACK, Kind
 from retracker.study.project.project_file import Project, is_in_place
-from retracker.study.project.records import VideoFacts, VideoRecord
+from retracker.study.project.records import PointEntry, VideoFacts, VideoRecord
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
-from retracker.study.project.stored_work import UNREADABLE, record_of_work, with_answers, work_of
+from retracker.study.project.stored_tracks import StoredTrack
+from retracker.study.project.stored_work import UNREADABLE, record_of_work, with_column, work_of
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.setup.links import SetupLink
+
+NAMES: Final = ("name", "individual", "part")  # of a point
 
 
 class Store:
@@ -43,7 +47,7 @@ class Store:
                 self._write_tracks(session)
             finally:
                 points = [
-                    with_answers(entry, point) | {"tracks": session.track_files.get(point.key)}
+                    with_column(entry, point) | {"tracks": session.track_files.get(point.key)}
                     for entry, point in zip(record.points, session.points.values(), strict=True)
                 ]
                 record = replace(record, video=self._located(record.video, session), points=points)
@@ -106,17 +110,21 @@ class Store:
         if not (points := [point for point in unsaved if point.has_track]):
             return
         name = f"{token_hex(8)}.npz"
+        arrays: dict = {}
+        for point in points:
+            stored = StoredTrack.of(point)
+            arrays |= {str(point.key): stored.shown, **stored.arrays(point.key)}
         with replacing(self._file(name), durable=True) as partial:
-            arrays: dict = {str(point.key): point.track for point in points}
             np.savez(partial, **arrays)
         session.track_files |= {point.key: name for point in points}
 
-    def _read_tracks(self, record: VideoRecord, num_frames: int) -> dict[int, np.ndarray]:
-        tracks: dict[int, np.ndarray] = {}
+    def _read_tracks(self, record: VideoRecord, num_frames: int) -> dict[int, StoredTrack]:
+        tracks: dict[int, StoredTrack] = {}
         for name in _files_of(record):
-            keys = {n: str(one["id"]) for n, one in enumerate(record.points) if one.get("tracks") == name}
+            keys = {n: one["id"] for n, one in enumerate(record.points) if one.get("tracks") == name}
             with suppress(OSError, *UNREADABLE), open_npz(self._file(name), "tracks") as archive:
-                tracks |= {n: archive[key].astype(TRACK).reshape(num_frames) for n, key in keys.items()}
+                shown = {n: archive[str(key)].astype(TRACK).reshape(num_frames) for n, key in keys.items()}
+                tracks |= {n: StoredTrack.read(shown[n], archive, key) for n, key in keys.items()}
         return tracks
 
     def _file(self, name: str) -> Path:
@@ -173,8 +181,12 @@ def rename_points(session: Session, before: Scheme, after: Scheme) -> None:
         elif session.stored is not None:
             stand_in = without_tracks(session)
             follow_scheme(stand_in, before, after)
-            pairs = zip(session.stored.points, record_of_work(stand_in).points, strict=True)
-            session.stored = replace(session.stored, points=[former | renamed for former, renamed in pairs])
+            renamed = record_of_work(stand_in)
+            points = [
+                cast(PointEntry, former | {key: entry[key] for key in NAMES if key in entry})
+                for former, entry in zip(session.stored.points, renamed.points, strict=True)
+            ]
+            session.stored = replace(session.stored, points=points, removed=renamed.removed)
 
 
 def share_detected(work: Work) -> float:
@@ -184,7 +196,7 @@ def share_detected(work: Work) -> float:
     return max((float(point.track["known"][span.start : span.stop].mean()) for point in points), default=0.0)
 
 
-def _checked_work(record: VideoRecord, clip: SessionClip, tracks: dict[int, np.ndarray]) -> Work:
+def _checked_work(record: VideoRecord, clip: SessionClip, tracks: dict[int, StoredTrack]) -> Work:
     try:
         return work_of(record, clip, tracks)
     except UNREADABLE as error:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from operator import index
-from typing import Literal
 
 import numpy as np
 
@@ -10,8 +9,9 @@ from retracker.media.files import BROKEN_ARCHIVE
 from retracker.media.labels.formats.project import (
     roles_of,
 )
-from retracker.results.review import APPROVED, DISMISSED
 from retracker.study.project.clips import SessionClip
+from retracker.study.project.intervals import Answered, Interval
+from retracker.study.project.migrations import with_earlier_answers
 from retracker.study.project.points import (
     TRACK,
     Anchor,
@@ -22,13 +22,11 @@ from retracker.study.project.points import (
 )
 from retracker.study.project.records import PointEntry, VideoFacts, VideoRecord
 from retracker.study.project.session import Session, Work
+from retracker.study.project.stored_tracks import StoredTrack
 
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 # What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
-
-# A point's intervals that have this confidence.
-SETTLED: dict[Literal["approved", "dismissed"], float] = {"approved": APPROVED, "dismissed": DISMISSED}
 
 
 def record_of_work(session: Session) -> VideoRecord:
@@ -50,26 +48,22 @@ def record_of_work(session: Session) -> VideoRecord:
         measuring=work.measuring,
         points=list(map(_entry, work.points.values())),
         exchanges=work.exchanges,
+        removed=work.removed,
         suggested=session.suggested,
     )
 
 
-def with_answers(entry: PointEntry, point: Point) -> PointEntry:
+def with_column(entry: PointEntry, point: Point) -> PointEntry:
     """Add what else a study needs to make a point's track again from the detector's result."""
     if point.column is None:
         return entry
     entry = entry | {"column": point.column}
     if waiting := [(t, *xy) for t, xy in point.replaced.items() if point.track["stale"][t : t + 1].any()]:
         entry["replaced"] = waiting
-    for key, confidence in SETTLED.items():
-        is_settled = point.track["confidence"] == np.float32(confidence)
-        if is_settled.any():
-            bounds = np.flatnonzero(np.diff(is_settled, prepend=False, append=False))
-            entry[key] = (bounds.reshape(-1, 2) - (0, 1)).tolist()
     return entry
 
 
-def work_of(record: VideoRecord, clip: SessionClip, tracks: Mapping[int, np.ndarray]) -> Work:
+def work_of(record: VideoRecord, clip: SessionClip, tracks: Mapping[int, StoredTrack]) -> Work:
     """Build the described work, with the tracks of some points by their places. Raises one of UNREADABLE."""
     span = record.chosen.among(clip.num_frames)
     if not 0 <= span.start < span.stop <= clip.num_frames:
@@ -81,6 +75,7 @@ def work_of(record: VideoRecord, clip: SessionClip, tracks: Mapping[int, np.ndar
         link=record.link,
         measuring=record.measuring,
         exchanges=record.exchanges,
+        removed=record.removed,
     )
 
 
@@ -92,6 +87,7 @@ def _entry(point: Point) -> PointEntry:
         anchors=point.anchors,
         wrong=point.wrong,
         kind=point.kind,
+        intervals={"hidden": point.answered.hidden, "right": point.answered.right},
     )
     if point.individual is not None:
         entry |= {"individual": point.individual, "part": point.part}
@@ -103,7 +99,7 @@ def _entry(point: Point) -> PointEntry:
 
 
 def _points(
-    entries: Sequence[PointEntry], clip: SessionClip, tracks: Mapping[int, np.ndarray]
+    entries: Sequence[PointEntry], clip: SessionClip, tracks: Mapping[int, StoredTrack]
 ) -> dict[int, Point]:
     points: dict[int, Point] = {}
     for n, (entry, (individual, part)) in enumerate(zip(entries, roles_of(entries), strict=True)):
@@ -116,25 +112,38 @@ def _points(
         has_anchors = len(anchors) == len(frames) and (anchors or kind is Kind.DETECTED)
         if not (0 < key <= MAX_KEY and 0 <= hue <= 360 and has_anchors) or key in points:
             raise ValueError(f"point {key} cannot be used")
-        points[key] = Point(
+        point = Point(
             key,
             hue,
             anchors,
-            tracks[n] if n in tracks else _untracked(kind, anchors, clip),
+            _untracked(kind, anchors, clip),
             checked_name(entry["name"]),
             kind=kind,
             individual=individual,
             part=checked_name(part),
             occluded=_occluded(entry, clip),
+            answered=_answered(entry, clip),
             replaced={index(t): (float(x), float(y)) for t, x, y in entry.get("replaced", ())},
             column=index(entry["column"]) if "column" in entry else None,
         )
-        points[key] = points[key].with_wrong(entry.get("wrong", ()))
+        point = point.with_wrong(entry.get("wrong", ()))
+        point = tracks[n].given_to(point) if n in tracks else point
+        points[key] = point if "intervals" in entry else with_earlier_answers(point, entry)
     return points
 
 
 def _untracked(kind: Kind, anchors: Iterable[Anchor], clip: SessionClip) -> np.ndarray:
     return Point(0, 0.0, (), np.zeros(clip.num_frames, TRACK)).restarted(kind, anchors).track
+
+
+def _answered(entry: PointEntry, clip: SessionClip) -> Answered:
+    rows = entry.get("intervals", {})
+    hidden, right = (
+        tuple(Interval(*map(index, row)) for row in rows.get(key, ())) for key in ("hidden", "right")
+    )
+    if not all(0 <= first <= last < clip.num_frames for first, last, _ in hidden + right):
+        raise ValueError("an answered interval is not in the video")
+    return Answered(hidden, right)
 
 
 def _occluded(entry: PointEntry, clip: SessionClip) -> dict[int, tuple[float, ...]]:

@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 8
+VERSION = 9
 SUFFIX = ".retracker"
 PROJECT = f"labels{SUFFIX}"  # of a folder
 UPLOADS = "uploads"  # beside it

@@ -1,0 +1,64 @@
+"""A point's tracks in a file: the one that is shown, and the frames in which the others differ from it."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Shaped
+
+from retracker.study.project.intervals import covered
+from retracker.study.project.points import TRACK, Kind, Point
+
+DIFFERENCE = np.dtype([("t", "i4"), ("entry", TRACK)])
+LAYERS = ("computed", "detected", "seen")
+
+
+class StoredTrack(NamedTuple):
+    """Each of ``LAYERS`` that is not among the ``differences`` equals the shown track."""
+
+    shown: Shaped[np.ndarray, " T"]
+    differences: Mapping[str, Shaped[np.ndarray, " _"]]  # of DIFFERENCE
+
+    @staticmethod
+    def of(point: Point) -> StoredTrack:
+        shown, answered = point.shown.copy(), point.answered
+        layers = {"computed": point.track}
+        if point.detected is not None:
+            layers["detected"] = point.detected
+        if answered.seen is not None:
+            layers["seen"] = np.where(covered(answered.right, len(shown)), answered.seen, shown)
+        differences = {}
+        for name, layer in layers.items():
+            if len(frames := np.flatnonzero(layer != shown)):
+                differences[name] = np.empty(len(frames), DIFFERENCE)
+                differences[name]["t"], differences[name]["entry"] = frames, layer[frames]
+        return StoredTrack(shown, differences)
+
+    @staticmethod
+    def read(shown: Shaped[np.ndarray, " T"], arrays: Mapping[str, np.ndarray], key: int) -> StoredTrack:
+        """Take a point's differences from an .npz. Raises ValueError or TypeError if they do not fit."""
+        names = {layer: name for layer in LAYERS if (name := f"{layer}_{key}") in arrays}
+        differences = {layer: arrays[name].astype(DIFFERENCE).ravel() for layer, name in names.items()}
+        for rows in differences.values():
+            is_inside = (rows["t"] >= 0) & (rows["t"] < len(shown))
+            is_probability = (rows["entry"]["confidence"] >= 0) & (rows["entry"]["confidence"] <= 1)
+            if not (is_inside.all() and is_probability.all() and np.isfinite(rows["entry"]["tracks"]).all()):
+                raise ValueError("its tracks do not fit its points")
+        return StoredTrack(shown, differences)
+
+    def arrays(self, key: int) -> dict[str, np.ndarray]:
+        """Name the differences for an .npz."""
+        return {f"{layer}_{key}": rows for layer, rows in self.differences.items()}
+
+    def given_to(self, point: Point) -> Point:
+        computed, detected, seen = map(self._layer, LAYERS)
+        answered = replace(point.answered, seen=seen) if point.answered.right else point.answered
+        is_labelled = bool(point.anchors) and point.kind is Kind.DETECTED
+        return replace(point, track=computed, detected=detected if is_labelled else None, answered=answered)
+
+    def _layer(self, name: str) -> Shaped[np.ndarray, " T"]:
+        layer = self.shown.copy()
+        if (rows := self.differences.get(name)) is not None:
+            layer[rows["t"]] = rows["entry"]
+        return layer
