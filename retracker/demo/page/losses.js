@@ -15,5 +15,7 @@ export function mayLose(points, question) {
 export function mayLoseKeyframes(points, t) {
   const tracked = points.filter((point) => point?.kind === "tracked" && point.hasTrack && point.anchored(t));
   const names = tracked.map((point) => point.title).join(", ");
-  return !tracked.length || confirm(`Remove this keyframe of ${names}, and the track up to the keyframes around it?`);
+  const isLast = tracked.every((point) => point.anchors.length === 1);
+  const loss = isLast ? `the only keyframe of ${names}, and its track` : `this keyframe of ${names}, and the track up to the keyframes around it`;
+  return !tracked.length || confirm(`Remove ${loss}?`);
 }

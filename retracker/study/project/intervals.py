@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from math import dist
 from typing import NamedTuple
@@ -27,13 +27,14 @@ class Interval(NamedTuple):
     t: int
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True)
 class Answered:
     """The intervals in which a point was called hidden, and those in which it was called right."""
 
     hidden: tuple[Interval, ...] = ()
     right: tuple[Interval, ...] = ()
-    seen: Shaped[np.ndarray, " T"] | None = None  # what was called right; None: it is lost with the track
+    # The entries that were called right; None: they are lost with the track.
+    seen: Shaped[np.ndarray, " T"] | None = field(default=None, compare=False, repr=False)
 
     def __bool__(self) -> bool:
         return bool(self.hidden or self.right)
@@ -83,7 +84,7 @@ class Answered:
             tuple(one for one in own if not one.first <= t == one.t <= one.last)
             for own in (self.hidden, self.right)
         )
-        return self if (hidden, right) == (self.hidden, self.right) else Answered(hidden, right, self.seen)
+        return Answered(hidden, right, self.seen)
 
     def ended_at(self, t: int) -> Answered:
         """Shorten the intervals that hold a frame to the side on which they were answered."""

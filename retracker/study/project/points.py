@@ -204,7 +204,10 @@ class Point:
     def without_label(self, t: int) -> Point:
         """A copy that has no answer in a frame, nor anything that followed from it."""
         anchors = tuple(anchor for anchor in self.anchors if anchor.t != t)
-        point = replace(self._unhidden(t), anchors=anchors, answered=self.answered.without(t))
+        answered = self.answered.without(t)
+        if t not in self.occluded:  # a label that has overruled a hidden interval does not take it along
+            answered = replace(answered, hidden=self.answered.hidden)
+        point = replace(self._unhidden(t), anchors=anchors, answered=answered)
         if len(anchors) == len(self.anchors):
             return point
         if self.kind is Kind.DETECTED and self.has_track:

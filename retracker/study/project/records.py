@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, NotRequired, TypedDict
 
 from retracker.study.project.detector import Exchange
 from retracker.study.project.measuring import Measuring
+from retracker.study.project.points import checked_name
 from retracker.study.setup.links import SetupLink
 
 Rows = Sequence[Sequence[Any]]
@@ -104,7 +105,7 @@ class VideoRecord:
             measuring=Measuring().updated(about["measuring"], [point["id"] for point in points]),
             points=points,
             exchanges=tuple(Exchange(index(t), dict(partners)) for t, partners in about.get("exchanges", ())),
-            removed=frozenset(map(str, about.get("removed", ()))),
+            removed=frozenset(map(checked_name, about.get("removed", ()))),
             suggested=frozenset(map(index, about.get("suggested", ()))),
             result=str(about.get("result", "")),
             detected=float(about.get("detected", 0)),

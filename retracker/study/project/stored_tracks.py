@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Shaped
 
 from retracker.study.project.intervals import covered
-from retracker.study.project.points import TRACK, Kind, Point
+from retracker.study.project.points import TRACK, Point
 
 DIFFERENCE = np.dtype([("t", "i4"), ("entry", TRACK)])
 LAYERS = ("computed", "detected", "seen")
@@ -23,9 +23,7 @@ class StoredTrack(NamedTuple):
     @staticmethod
     def of(point: Point) -> StoredTrack:
         shown, answered = point.shown.copy(), point.answered
-        layers = {"computed": point.track}
-        if point.detected is not None:
-            layers["detected"] = point.detected
+        layers = {"computed": point.track, "detected": point.unlabelled}
         if answered.seen is not None:
             layers["seen"] = np.where(covered(answered.right, len(shown)), answered.seen, shown)
         differences = {}
@@ -54,7 +52,7 @@ class StoredTrack(NamedTuple):
     def given_to(self, point: Point) -> Point:
         computed, detected, seen = map(self._layer, LAYERS)
         answered = replace(point.answered, seen=seen) if point.answered.right else point.answered
-        is_labelled = bool(point.anchors) and point.kind is Kind.DETECTED
+        is_labelled = bool((detected != computed).any())
         return replace(point, track=computed, detected=detected if is_labelled else None, answered=answered)
 
     def _layer(self, name: str) -> Shaped[np.ndarray, " T"]:
