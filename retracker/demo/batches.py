@@ -11,9 +11,9 @@ from retracker.demo.batch_process import FAILED, BatchProcess
 from retracker.demo.workspace import Workspace
 from retracker.study.batch.states import State
 from retracker.study.errors import Conflict, UserError
+from retracker.study.project.adopting import adopt, lacks_points
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.project.session import Session
-from retracker.study.project.store import share_detected
 
 MAX_LISTED = 500  # labelled frames of a video that the browser is sent
 HASHING_S = 0.3  # the list waits no longer for videos to be compared with their results
@@ -33,8 +33,11 @@ class Batches:
     def _is_busy(self) -> bool:
         return self._batch is not None and self._batch.has_work
 
-    def track(self, sessions: Collection[Session]) -> int:
-        """Start tracking those videos that are not done, and return their number."""
+    def track(self, sessions: Collection[Session], *, restores: bool = False) -> int:
+        """Start tracking those videos that are not done, and return their number.
+
+        If it ``restores``, points that were removed get their tracks again. All do once none is left.
+        """
         workspace = self._workspace
         with self._lock:
             if self._is_busy:
@@ -47,9 +50,10 @@ class Batches:
             except OSError as error:
                 raise UserError(f"the folder of results cannot be written ({error.strerror})") from error
             self._results.scan()
-            keyframes = {
-                one.video.path: workspace.work_done(one).keyframes for one in sessions if self._is_due(one)
-            }
+            for session in sessions:
+                self._restore_points(session, some_are_enough=restores)
+            due = [one for one in sessions if workspace.state_of(one) is not State.DONE]
+            keyframes = {one.video.path: workspace.work_done(one).keyframes for one in due}
             others = [one.video.path for one in workspace.sessions if one.video.path not in keyframes]
             args = self._results.arguments(detector_file)
             self._batch = BatchProcess(args, keyframes, others) if keyframes else None
@@ -88,16 +92,15 @@ class Batches:
     def _in_batch(self, session: Session) -> tuple[str, float] | None:
         return None if self._batch is None else self._batch.condition_of(session.video.path)
 
-    def _is_due(self, session: Session) -> bool:
-        """Whether a video needs the batch, once it has taken all that its result offers."""
-        done, result = self._workspace.work_done(session), self._results.of(session.video.path)
-        is_finished = result is not None and result.contents.run and result.contents.is_finished
-        if is_finished and done.detected < 1 and (done.has_points or done.result):
+    def _restore_points(self, session: Session, *, some_are_enough: bool) -> None:
+        workspace, result = self._workspace, self._results.of(session.video.path)
+        if result is None or not (some_are_enough or workspace.work_done(session).detected < 1):
+            return
+        if lacks_points(session, result):
             with suppress(UserError), session.lock:  # the batch names a video that cannot be read
-                if share_detected(session.work) < 1:
-                    session.result = ""
-                    self._workspace.refresh([session])
-        return self._workspace.state_of(session) is not State.DONE
+                session.load()
+                restores = some_are_enough or not session.is_detected
+                adopt(session, result, workspace.scheme, workspace.renamed, restores=restores)
 
     def _line(self, session: Session, in_batch: tuple[str, float] | None, deadline: float) -> dict[str, Any]:
         done, result = self._workspace.work_done(session), self._results.of(session.video.path)

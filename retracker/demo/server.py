@@ -346,12 +346,13 @@ class Demo:
         return await self.edit(partial(set_labels, self._workspace.scheme), request)
 
     def detect_all(self, request: Request) -> Response:
-        """Track all videos, or ``only`` one, with the command's batch."""
+        """Track all videos, or ``only`` one, with the command's batch. To ``continue`` restores no point."""
         only = request.query_params.get("only")
         sessions = [self._sessions[only]] if only else list(self._sessions)
         if replaced := next(filter(is_replaced, sessions), None):  # it would get the earlier one's labels
             raise Conflict(f"{replaced.video.name}: {REPLACED}")
-        return self.overview(request, num_started=self._batches.track(sessions))
+        num_started = self._batches.track(sessions, restores="continue" not in request.query_params)
+        return self.overview(request, num_started=num_started)
 
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"

@@ -23,7 +23,7 @@ export class Detector {
       "detector-save": downloadDetector,
       "detector-report": () => this.showReport(),
       "apply-all": () => this.track(videos.list, ""),
-      "continue-all": () => this.track(videos.list, ""),
+      "continue-all": () => this.track(videos.list, "?continue"),
       "cancel-all": () => videos.change("POST", "cancel"),
     };
     for (const [id, act] of Object.entries(clicks)) {
@@ -70,8 +70,8 @@ export class Detector {
   async track(videos, query) {
     const count = videos.filter(({ state }) => REPLACED.includes(state)).length;
     const question = `This replaces the finished tracks of up to ${counted(count, "video")}, once the new ones are whole. `
-      + "Your labels stay, and so does what you marked as hidden or wrong. "
-      + "Exchanges of animals are dropped, and the rest of their review begins anew. Go on?";
+      + "Your labels stay, and so does all that you called right, hidden or wrong. "
+      + "Another detector's tracks need their own exchanges of animals, so touches are asked about again. Go on?";
     if (count && !confirm(question)) return;
     const { num_started: numStarted } = await this.videos.change("POST", `detect${query}`);
     this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");
