@@ -120,6 +120,8 @@ class Answered:
         self, track: Shaped[np.ndarray, " T"], anchors: Iterable[int], occluded: Iterable[int]
     ) -> Answered:
         """Add the intervals that a reviewed track only marks by its confidence, as that of a file does."""
+        if not np.isin(track["confidence"], np.float32([APPROVED, DISMISSED])).any():
+            return self
         anchors, occluded = sorted(anchors), sorted(occluded)
         is_new = ~covered(self.hidden + self.right, len(track))
         is_dismissed = is_new & (track["confidence"] == np.float32(DISMISSED))
