@@ -86,8 +86,10 @@ def exchange(session: Session, keys: Sequence[int], t: int) -> None:
     if any(point.kind is not Kind.DETECTED for pair in pairs for point in pair):
         raise Conflict("only animals that a detector has found can be exchanged")
     pairs += [(other, one) for one, other in pairs]
-    known = np.flatnonzero(np.any([one.unlabelled["known"] for one, _ in pairs if one.has_track] or [[]], 0))
-    frames = range(t, max(t, known[-1] + 1) if len(known) else session.clip.num_frames)
+    ends = [
+        int(np.flatnonzero(one.unlabelled["known"]).max(initial=0)) + 1 for one, _ in pairs if one.has_track
+    ]
+    frames = range(t, max(t, *ends) if ends else session.clip.num_frames)
     session.edit(
         points=session.points | {one.key: one.spliced(other, frames) for one, other in pairs},
         exchanges=(*session.work.exchanges, Exchange(t, {one.key: other.key for one, other in pairs})),
