@@ -155,7 +155,8 @@ class Demo:
         name, homes = self._origin.name, homes_of(self._origin, self.detector_file, self.save_in)
         self.videos = next((home for home, is_later in homes.items() if is_later), None)
         if self.videos is not None:
-            return f"going on with your work on {name}; to start again from that file, rename {self.videos}"
+            advice = f"to start again from that file, rename {self.videos} to a name such as old-work"
+            return f"going on with your work on {name}; {advice}"
         return f"your earlier work on {name} is in {listed(map(str, homes))}" if homes else ""
 
     def _open_workspace(self, stack: ExitStack) -> None:
