@@ -326,8 +326,9 @@ async function change(ask, { isUndo = false } = {}) {
 }
 
 function counted(request) {
-  pending.add(request);
-  return request.finally(() => pending.delete(request));
+  const answer = request.finally(() => pending.delete(answer));
+  pending.add(answer);
+  return answer;
 }
 
 async function catchUp() {

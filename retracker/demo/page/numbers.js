@@ -137,3 +137,4 @@ const LISTENERS = {
 for (const [kind, act] of Object.entries(LISTENERS)) {
   document.addEventListener(kind, (event) => event.target.matches("input.number") && act(event.target, event), true);
 }
+document.addEventListener("pointerdown", () => $("refusal").togglePopover(false));
