@@ -3,7 +3,6 @@
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from os.path import commonprefix
 from typing import NamedTuple
 
 import numpy as np
@@ -149,5 +148,5 @@ def _is_one_tail(name: str, last: str) -> bool:
     """Tell whether two points are called a tail, or are of one series that may be one in any language."""
     if TAIL.search(last):
         return bool(TAIL.search(name))
-    stems = [re.sub(r"\d+", "", one).casefold() for one in (name, last)]
-    return not TRUNK.search(last) and (stems[0] == stems[1] or len(commonprefix(stems)) >= MIN_STEM)
+    stems = [re.sub(r"\d+", "", one).casefold()[:MIN_STEM] for one in (name, last)]
+    return not TRUNK.search(last) and stems[0] == stems[1]
