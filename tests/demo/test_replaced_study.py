@@ -69,3 +69,14 @@ def test_a_video_that_is_replaced_under_the_app_is_not_tracked_with_the_earlier_
         copyfile(folder / NAMES[1], folder / NAMES[0])
         reply = app.client.post("/api/workspace/detect")
         assert reply.status_code == 409 and "start the app again" in reply.text
+
+
+def test_a_video_that_is_replaced_under_the_app_does_not_get_the_earlier_tracks(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        app.label(0, 5, [50.1, 60.7])
+        app.ask(0, "GET", "/download/npz?spread=1")
+        table(app)
+        (folder / NAMES[0]).write_bytes((folder / NAMES[0]).read_bytes() + b"\0\0\0\x08free")
+        (folder / "tracks/touched").touch()  # so that the results are read again
+        assert list(rows(app)) == [NAMES[1], EARLIER]
+    assert len(list(folder.glob("tracks/*.npz"))) == 2

@@ -22,6 +22,7 @@ from retracker.results.review import DISMISSED
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import SessionClip
+from retracker.study.project.pairing import REPLACED, is_replaced
 from retracker.study.project.questions import open_questions
 from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.scheme import Role, Scheme
@@ -110,6 +111,8 @@ class ResultWriter(NamedTuple):
 
     def write(self, session: Session, name: str, *, with_doubts: bool) -> Result | None:
         """Make ``<name>_tracks.npz`` hold what the session shows. Raises OSError or UserError."""
+        if is_replaced(session):
+            raise UserError(REPLACED)
         session.load()
         if with_doubts:
             doubts_of(session)  # before the lock, for which an answer may be waiting
