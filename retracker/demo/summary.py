@@ -86,17 +86,19 @@ class SummaryRoutes:
             setups = TableSetups(Setup(), videos.values(), self._cameras.placer)
             for done, (key, video) in enumerate(videos.items(), 1):
                 message: Json = {"done": done, "total": len(videos)}
+                is_open = key in self._workspace.sessions  # a recording that another has replaced is not
                 with table.noting_failure(video.name):
-                    if video.result is not None and key in self._workspace.sessions:
+                    if video.result is not None and is_open:
                         self._cameras.place(
                             self._workspace.sessions.by_key[key]
                         )  # which stores what is found
                     placed = setup_of(video, setups)
-                    message["stated"] = _stated(key, video, placed.setup)  # it may be why measuring fails
+                    if is_open:  # what is stated may be why measuring fails
+                        message["stated"] = _stated(key, video, placed.setup)
                     known = self._measure_video(table, key, video, placed)
                     table.add(video.name, video, placed, known.measured)
                     sessions += [key] * len(known.measured.rows)
-                    message["video"] = {"session": key} | known.drawing
+                    message["video"] = {"session": key, "is_open": is_open} | known.drawing
                 yield message
             for name, cause in self._workspace.other_results().items():
                 table.notes.leave_out(name, cause)

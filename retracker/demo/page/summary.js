@@ -19,6 +19,7 @@ export class Summary {
     this.visit = visit;
     this.table = null; // the server's answer
     this.figures = new Map(); // by their sessions
+    this.absent = new Set(); // those that stand for recordings which others have replaced
     this.order = { heading: null, sign: 1 };
     this.request = null;
     this.statements = new Statements({ changed: () => this.measure(), failed: (error) => this.say(error) });
@@ -79,7 +80,9 @@ export class Summary {
     $("summary-status").textContent = `Measured ${done} of ${counted(total, "video")}`;
     if (!video) return;
     const figure = figureOf(video, () => this.open(video.session));
-    this.figures.set(video.session, make("div", {}, ...(video.is_placed ? [] : [this.confirmButton(video)]), figure));
+    const buttons = video.is_open && !video.is_placed ? [this.confirmButton(video)] : [];
+    this.figures.set(video.session, make("div", {}, ...buttons, figure));
+    if (!video.is_open) this.absent.add(video.session);
     if (video.jumps.length) $("summary-jumps").append(this.jumpsOf(video));
     const offered = new Set([...$("summary-part").options].map(({ value }) => value));
     $("summary-part").append(...video.parts.filter((part) => !offered.has(part)).map((part) => new Option(part, part)));
@@ -101,6 +104,10 @@ export class Summary {
   }
 
   open(session, t) {
+    if (this.absent.has(session)) {
+      this.say(new Error("To open an earlier recording, put its video back and start the app again."));
+      return;
+    }
     $("summary").close();
     this.visit(session, t);
   }
@@ -175,7 +182,9 @@ function cellOf(value, decimals) {
   return make("td", {}, value?.toFixed(decimals) ?? "–");
 }
 
-function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, first, zones, arena, paths }, press) {
+function figureOf(video, press) {
+  const { session, name, size, pixel_aspect: aspect, first, zones, arena, paths } = video;
+  const [height, width] = size;
   const zoom = ARENA_PX / Math.max(height, width * aspect);
   const canvas = make("canvas", { width: width * aspect * zoom, height: height * zoom });
   const context = canvas.getContext("2d");
@@ -190,6 +199,7 @@ function figureOf({ session, name, size: [height, width], pixel_aspect: aspect, 
   const place = (x, y) => ({ x: x * aspect * zoom, y: y * zoom });
   if (arena) drawZone(context, arena, place, { isArena: true });
   for (const zone of zones) drawZone(context, zone, place);
-  const frame = make("img", { loading: "lazy", alt: "", src: `api/sessions/${session}/arena?t=${first}` });
-  return make("button", { press, title: `Open ${name}` }, make("div", {}, frame, canvas), name);
+  const src = `api/sessions/${session}/arena?t=${first}`;
+  const frame = video.is_open ? [make("img", { loading: "lazy", alt: "", src })] : [];
+  return make("button", { press, title: `Open ${name}` }, make("div", {}, ...frame, canvas), name);
 }
