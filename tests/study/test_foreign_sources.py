@@ -87,6 +87,12 @@ def test_every_table_of_an_analysis_has_its_crop(folder, table, metadata):
     assert tracks_in(folder).tracks[0, 0].tolist() == FIRST_NOSE
 
 
+def test_a_resized_copy_is_named(folder):
+    write(folder / TABLE, SLOW)
+    write_metadata(folder / PICKLE, (32, 48))
+    assert "a copy of mouse1.mp4 at another size" in notes(folder)
+
+
 def test_a_stitched_table_has_its_crop(folder):
     animals = {name: cells - [2, 12, 0] for name, cells in PAIR.items()}
     write_h5(folder / f"mouse1{SCORER}_el.h5", data_frame(animals), key="tracks")

@@ -51,6 +51,7 @@ SIZES = (
 )
 UNCOMPARED = "The videos show different scenes, so the setup is used as it stands in all of them."
 MIN_IN_VIEW = 0.9  # of what the setup's own video shows of a zone; people draw up to the border
+OF_COPY = "DeepLabCut has analysed a copy of {} at another size. Its positions have been scaled to the video."
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
 JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
@@ -115,6 +116,8 @@ def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities
         sentences.append(
             f"The results of {{}} are another program's. A likelihood below {cut_off:g} counts as hidden."
         )
+        if video.analysis and video.analysis.metadata.is_of_resized_copy(recording.tracks.size):
+            sentences.append(OF_COPY)
     duration_s = setup.trial and setup.trial.duration_s
     if duration_s and recording.times[-1] - recording.times[0] < SHORTER * duration_s:
         sentences.append(SHORT_TRIAL)
