@@ -6,14 +6,13 @@ from collections.abc import Callable
 from pathlib import Path
 from secrets import token_hex
 
-from retracker.demo.downloads import FORMATS, IN_PIXELS_ONLY, is_placed, unit_of
+from retracker.demo.downloads import IN_PIXELS_ONLY, Download, is_placed, unit_of
 from retracker.demo.uploads import file_stem
 from retracker.demo.workspace import Workspace
 from retracker.media.track_files import distinct
 from retracker.study.batch.states import State
 from retracker.study.errors import Conflict, UserError
 from retracker.study.project.session import Session
-from retracker.study.project.store import share_detected
 
 NOTES = "NOTES.txt"
 UNTRACKED = "Left out, as they have no tracks"
@@ -25,7 +24,9 @@ OUTDATED = "Not tracked with the present detector and options"
 Remarks = dict[str, list[str]]  # with the names of their videos
 
 
-def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Path]) -> tuple[Path, Remarks]:
+def write_archive(
+    workspace: Workspace, kind: str, write: Callable[[Session], Download]
+) -> tuple[Path, Remarks]:
     """Write the download of each video that has tracks into a new file, for the caller to delete."""
     sessions = list(workspace.sessions)
     workspace.refresh(sessions)
@@ -37,16 +38,16 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
         stems = distinct([file_stem(one.video.name) for one in sessions])
         for session, stem in zip(sessions, stems, strict=True):
-            if remark := _remark_on(workspace, session):
-                remarks[remark].append(session.video.name)
-            if remark in (UNTRACKED, UNREADABLE):
+            if cause := _why_left_out(workspace, session):
+                remarks[cause].append(session.video.name)
                 continue
-            file = write(session)
-            for on_file in _remarks_on_file(session, kind):
+            download = write(session)
+            if download.missing:
+                remarks[INCOMPLETE].append(f"{session.video.name} ({'. '.join(download.missing)})")
+            for on_file in _remarks_on_file(workspace, session, download):
                 remarks[on_file].append(session.video.name)
-            ending = "_incomplete" * (remark == INCOMPLETE) + FORMATS[kind].ending
-            archive.write(file, f"{stem}_tracks{ending}")
-            file.unlink()
+            archive.write(download.path, stem + download.ending)
+            download.path.unlink()
             units[f"The units differ; measured in {unit_of(session)}"].append(session.video.name)
 
         if kind == "csv" and len(units) > 1:  # the other formats have only pixels
@@ -57,22 +58,20 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
     return path, remarks
 
 
-def _remarks_on_file(session: Session, kind: str) -> list[str]:
+def _remarks_on_file(workspace: Workspace, session: Session, download: Download) -> list[str]:
+    is_outdated = not download.missing and workspace.state_of(session) in (State.OUTDATED, State.FAILED)
     is_cut = len(session.work.span) < session.clip.num_frames
-    return [EXCERPT] * is_cut + [IN_PIXELS_ONLY] * (kind == "csv" and not is_placed(session))
+    is_in_pixels = download.kind == "csv" and not is_placed(session)
+    return [OUTDATED] * is_outdated + [EXCERPT] * is_cut + [IN_PIXELS_ONLY] * is_in_pixels
 
 
-def _remark_on(workspace: Workspace, session: Session) -> str:
+def _why_left_out(workspace: Workspace, session: Session) -> str:
     if not workspace.has_tracks(session):
         return UNTRACKED
     try:
         work = session.work
     except UserError:
         return UNREADABLE
-    tracked = [point for point in work.points.values() if point.has_track]
-    if not tracked:
-        return UNREADABLE if session.fault else UNTRACKED
-    if 0 < share_detected(work) < 1 or not any(point.track["known"][work.span[-1]] for point in tracked):
-        return INCOMPLETE
-    state = workspace.state_of(session)
-    return OUTDATED if state in (State.OUTDATED, State.FAILED) else ""
+    if any(point.has_track for point in work.points.values()):
+        return ""
+    return UNREADABLE if session.fault else UNTRACKED

@@ -6,10 +6,12 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from secrets import token_hex
+from typing import NamedTuple
 
 import numpy as np
 import torch
 
+from retracker.demo.completeness import missing_tracks
 from retracker.demo.curves import FitChoice
 from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
@@ -37,7 +39,21 @@ from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 # Downloads, the most common first.
 FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
 IN_PIXELS_ONLY = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
+INCOMPLETE = "This download is incomplete, and is named so. Track the rest, and download it again."
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
+
+
+class Download(NamedTuple):
+    """A file of tracks, for the caller to delete."""
+
+    path: Path
+    kind: str
+    missing: list[str]  # sentences on what has yet to be tracked
+
+    @property
+    def ending(self) -> str:
+        """What follows the video's stem in its name."""
+        return "_tracks" + "_incomplete" * bool(self.missing) + FORMATS[self.kind].ending
 
 
 def write_download(
@@ -48,8 +64,8 @@ def write_download(
     measured: bool = False,
     min_confidence: float = MIN_CONFIDENCE,
     edges: Edges = (),
-) -> Path:
-    """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point.
+) -> Download:
+    """Write a new file in the session's folder. Raises UserError if there is no point.
 
     A table has measured columns if ``measured`` asks for them, or the user has chosen how to measure.
     DeepLabCut gets only the visible positions of at least ``min_confidence``.
@@ -64,6 +80,7 @@ def write_download(
         with session.lock:
             clip, work, setup = session.clip, session.work, trusted_setup(session)
             result, known = result_of(session, session.points)
+            missing = missing_tracks(session)
         result = replace(result, edges=edges)
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
@@ -80,7 +97,13 @@ def write_download(
             write_mp4(path, session, work, with_gaps, style)
         else:
             write_tracks(path, result, kind, clip.name, clip.num_bytes)
-    return path
+    return Download(path, kind, missing)
+
+
+def remarks_on(download: Download, session: Session) -> list[str]:
+    """What the page says with the download of one video."""
+    lacks = ["\n".join([INCOMPLETE, *download.missing])] if download.missing else []
+    return lacks + [IN_PIXELS_ONLY] * (download.kind == "csv" and not is_placed(session))
 
 
 def colours_of(work: Work) -> list[Sequence[int]]:

@@ -34,9 +34,9 @@ from retracker.demo.curves import curves_json, fit_json
 from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.demo.downloads import (
     FORMATS,
-    IN_PIXELS_ONLY,
-    is_placed,
+    Download,
     measure_points,
+    remarks_on,
     unit_of,
     write_download,
     write_plot,
@@ -89,7 +89,8 @@ from retracker.visualize.tracks import TrackStyle
 PAGE = Path(__file__).parent / "page"
 MAX_TABLE_MB = 64
 TEXTS = (".tsv", ".txt")  # these are read as a .csv is
-MAX_CURVES = 12  # at once
+MAX_CURVES = 12  # of a saved plot
+MAX_VALUES = 500_000  # points times frames that the page plots, if that is more than MAX_CURVES points
 
 
 @dataclass(kw_only=True)
@@ -476,7 +477,8 @@ class Demo:
 
     def motion(self, request: Request) -> Response:
         """The curves of some points and of all angles, from the first chosen frame on; null where hidden."""
-        session, keys = self._session(request), query_numbers(request, "points")[:MAX_CURVES]
+        session = self._session(request)
+        keys = query_numbers(request, "points")[: max(MAX_CURVES, MAX_VALUES // len(session.work.span))]
         with session.lock:
             work, measurement = session.work, measure_points(session, keys)
         reply = {"unit": unit_of(session), "first": work.span.start}
@@ -507,7 +509,7 @@ class Demo:
         min_confidence = min(percent, 100) / 100
         edges = self._workspace.scheme.edges
 
-        def write(one: Session) -> Path:
+        def write(one: Session) -> Download:
             if kind == "csv":
                 self._cameras.place(one)
             if request.query_params.get("spread") == "1":
@@ -518,11 +520,11 @@ class Demo:
 
         if request.query_params.get("all") == "1":
             return self._download_all(kind, write)
-        path = write(session)
-        remarks = remarks_header([IN_PIXELS_ONLY] if kind == "csv" and not is_placed(session) else [])
-        return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}", remarks)
+        download = write(session)
+        remarks = remarks_header(remarks_on(download, session))
+        return send_and_delete(download.path, session, download.ending, remarks)
 
-    def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:
+    def _download_all(self, kind: str, write: Callable[[Session], Download]) -> Response:
         path, remarks = write_archive(self._workspace, kind, write)
         lines = [f"{remark} ({len(names)}): {listed(names)}" for remark, names in remarks.items()]
         return send_archive(path, "tracks.zip", lines)

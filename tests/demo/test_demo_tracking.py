@@ -178,7 +178,10 @@ def test_downloads_hold_what_the_page_shows(page, clip):
     assert npz.ids.tolist() == table.ids.tolist() == [2, 3] and npz.tracks.isfinite().all()
     assert (npz.size, npz.fps, table.times.tolist()) == ((96, 128), 8.0, [t / 8 for t in WHOLE])
     assert np.load(page.download("npz"))["video"] == "street.mp4"
-    assert '"street_tracks.csv"' in page.client.get(f"{page.url}/download/csv").headers["content-disposition"]
+    assert (
+        '"street_tracks_incomplete.csv"'
+        in page.client.get(f"{page.url}/download/csv").headers["content-disposition"]
+    )
     colours = torch.tensor(page.ask("GET")["colours"])
     (drawn, fps), plain = read_video(page.download("mp4")), read_video(clip)[0]
     assert drawn.shape == plain.shape and fps == 8.0
@@ -234,11 +237,11 @@ def test_a_video_of_uneven_rate_keeps_its_times_and_tracks_outlive_their_video(t
     session, orphan = (Session(open_clip(path, "street.mp4"), tmp_path) for _ in range(2))
     for each in (session, orphan):
         each.add(0, [[20.0, 30.0]])
-    drawn = [time_s for time_s, _ in iterate_timed(write_download(session, "mp4"))]
+    drawn = [time_s for time_s, _ in iterate_timed(write_download(session, "mp4").path)]
     np.testing.assert_allclose(drawn, times, atol=1e-3)
     path.unlink()
     for each, kind in ((session, "csv"), (orphan, "csv"), (orphan, "npz")):
-        saved = read_tracks(write_download(each, kind))
+        saved = read_tracks(write_download(each, kind).path)
         np.testing.assert_allclose(saved.times, times, atol=1e-3)  # the orphan's: as the file declared them
         assert saved.tracks[0].tolist() == [[20.0, 30.0]]
     with pytest.raises(UserError, match="street.mp4"):
@@ -302,5 +305,5 @@ def test_deeplabcut_gets_only_positions_of_the_chosen_confidence(clip, tmp_path)
     for t, confidence in ((1, 0.7), (2, 0.3)):
         session.points[1].track[t] = (5.5, 5.5), True, confidence, True, False
     for options, expected in (({}, ["40.0", "5.0", ""]), ({"min_confidence": 0.9}, ["40.0", "", ""])):
-        rows = write_download(session, "deeplabcut", **options).read_text().splitlines()
+        rows = write_download(session, "deeplabcut", **options).path.read_text().splitlines()
         assert [row.split(",")[1] for row in rows[3:6]] == expected

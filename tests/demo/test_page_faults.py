@@ -142,6 +142,25 @@ def test_each_video_keeps_the_range_of_its_fit(page, give):
         assert [page.input_value(f"#fit-{end}") for end in ("first", "last")] == expected
 
 
+def test_a_plot_of_all_points_shows_all(page, give):
+    give(tuple("abcdefghijklmnop"))
+    page.select_option("#quantity", "x")
+    wait(page, "#plot-save:enabled", "#strip-label:has-text('of all points')")
+    assert page.locator("#rows .sure span").all_inner_texts()[-1] == "110"
+
+
+def test_a_download_after_a_drag_says_what_it_lacks(page):
+    click(page, 40, 30, 1)
+    track(page)
+    go(page, 2)
+    page.on("dialog", lambda dialog: dialog.accept())
+    press(page, "ArrowDown")  # which is sent only after a pause
+    with page.expect_download() as download, page.expect_event("dialog") as dialog:
+        page.click("#download")
+    assert "Not tracked in 3 of the frames from 3 to 5: #1" in dialog.value.message
+    assert download.value.suggested_filename.endswith("_tracks_incomplete.csv")
+
+
 def test_a_plot_says_so_if_it_lacks_points(page):
     ask(page, "POST", "/points", t=0, grid=11)
     wait_for_points(page, 121)

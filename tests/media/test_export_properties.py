@@ -139,7 +139,7 @@ def test_the_labels_of_a_project_keep_points_and_skeleton(video, tmp_path, resul
 def test_a_project_that_is_opened_again_exports_the_same_points_and_skeleton(video, tmp_path, result):
     workspace = Workspace(Path(mkdtemp(dir=tmp_path)), "cpu")
     key, _ = workspace.open_project(Project(project_of(result, video, tmp_path), "saved"))
-    again = read_tracks(write_download(workspace.sessions[key], "npz", edges=workspace.scheme.edges))
+    again = read_tracks(write_download(workspace.sessions[key], "npz", edges=workspace.scheme.edges).path)
     assert (points_of(again), again.edges) == (points_of(result), edges_in_the_app(result))
 
 
