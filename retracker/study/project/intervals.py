@@ -49,24 +49,30 @@ class Answered:
             return track
         seen = track if self.seen is None else self.seen
         is_hidden, is_right = (covered(own, len(track)) for own in (self.hidden, self.right))
-        is_kept = is_right & seen["known"] & seen["visible"] & ~is_hidden
-        is_hidden |= is_right & ~is_kept & ~track["visible"]
+        right = np.flatnonzero(is_right & ~is_hidden)
+        is_seen = seen["known"][right] & seen["visible"][right]
+        is_kept = np.zeros(len(track), bool)
+        is_kept[right[is_seen]] = True
+        is_hidden[right] = ~is_seen & ~track["visible"][right]
 
-        is_amid = np.pad(is_hidden | is_kept, 1, constant_values=True)
-        is_amid = is_amid[:-2] & is_amid[1:-1] & is_amid[2:]
-        contradicts = np.zeros(len(track), bool)
-        for t, x, y in anchors:
-            contradicts[t] = is_amid[t] and (is_hidden[t] or dist(seen["tracks"][t], (x, y)) > MOVED_PX)
-        is_spread = track["visible"] & (track["confidence"] == np.float32(APPROVED))
-        holds = ~(is_spread & maximum_filter1d(contradicts, 2 * REACH + 1))
+        holds = is_hidden | is_kept
+        amid = [anchor for anchor in anchors if holds[max(0, anchor[0] - 1) : anchor[0] + 2].all()]
+        for t, x, y in amid:
+            if is_hidden[t] or dist(seen["tracks"][t], (x, y)) > MOVED_PX:
+                near = np.s_[max(0, t - REACH) : t + REACH + 1]
+                holds[near] &= ~(track["visible"][near] & (track["confidence"][near] == np.float32(APPROVED)))
         holds[[t for t, _, _ in anchors]] = False
 
-        shown = track.copy()
-        for name, value in (("tracks", seen["tracks"][is_kept & holds]), ("known", True), ("visible", True)):
-            shown[name][is_kept & holds] = value
-        shown["confidence"][is_kept & holds] = APPROVED
-        shown["visible"][is_hidden & holds] = False
-        shown["confidence"][is_hidden & holds] = DISMISSED
+        shown, kept, hidden = (
+            copied(track),
+            np.flatnonzero(is_kept & holds),
+            np.flatnonzero(is_hidden & holds),
+        )
+        shown["tracks"][kept] = seen["tracks"][kept]
+        shown["known"][kept] = shown["visible"][kept] = True
+        shown["confidence"][kept] = APPROVED
+        shown["visible"][hidden] = False
+        shown["confidence"][hidden] = DISMISSED
         return shown
 
     def with_hidden(self, interval: Interval) -> Answered:
@@ -75,7 +81,8 @@ class Answered:
     def with_right(self, intervals: Sequence[Interval], shown: Shaped[np.ndarray, " T"]) -> Answered:
         """Add intervals, with the positions that the person was shown in them."""
         is_new = covered(intervals, len(shown))
-        seen = shown.copy() if self.seen is None else np.where(is_new, shown, self.seen)
+        seen = copied(shown if self.seen is None else self.seen)
+        seen[is_new] = shown[is_new]
         return replace(self, right=(*self.right, *intervals), seen=seen)
 
     def without(self, t: int) -> Answered:
@@ -120,7 +127,7 @@ class Answered:
         self, track: Shaped[np.ndarray, " T"], anchors: Iterable[int], occluded: Iterable[int]
     ) -> Answered:
         """Add the intervals that a reviewed track only marks by its confidence, as that of a file does."""
-        if not np.isin(track["confidence"], np.float32([APPROVED, DISMISSED])).any():
+        if not np.isin(track["confidence"], np.array([APPROVED, DISMISSED], np.float32)).any():
             return self
         anchors, occluded = sorted(anchors), sorted(occluded)
         is_new = ~covered(self.hidden + self.right, len(track))
@@ -145,6 +152,15 @@ def joined(pieces: Sequence[Answered]) -> Answered:
             seen = piece.seen if seen is None else np.where(is_own, piece.seen, seen)
     hidden = tuple(one for piece in pieces for one in piece.hidden)
     return Answered(hidden, tuple(one for piece in pieces for one in piece.right), seen)
+
+
+def as_bytes(track: Shaped[np.ndarray, " T"]) -> Shaped[np.ndarray, " T"]:
+    """View each entry as one string, which NumPy copies and compares many times faster than its fields."""
+    return track.view(f"S{track.itemsize}")
+
+
+def copied(track: Shaped[np.ndarray, " T"]) -> Shaped[np.ndarray, " T"]:
+    return as_bytes(track).copy().view(track.dtype)
 
 
 def covered(intervals: Iterable[Sequence[int]], num_frames: int) -> Bool[np.ndarray, " T"]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Shaped
 
-from retracker.study.project.intervals import covered
+from retracker.study.project.intervals import as_bytes, copied, covered
 from retracker.study.project.points import TRACK, Point
 
 DIFFERENCE = np.dtype([("t", "i4"), ("entry", TRACK)])
@@ -22,13 +22,15 @@ class StoredTrack(NamedTuple):
 
     @staticmethod
     def of(point: Point) -> StoredTrack:
-        shown, answered = point.shown.copy(), point.answered
+        shown, answered = copied(point.shown), point.answered
         layers = {"computed": point.track, "detected": point.unlabelled}
-        if answered.seen is not None:
-            layers["seen"] = np.where(covered(answered.right, len(shown)), answered.seen, shown)
+        layers |= {} if answered.seen is None else {"seen": answered.seen}
         differences = {}
         for name, layer in layers.items():
-            if len(frames := np.flatnonzero(layer != shown)):
+            differs = as_bytes(layer) != as_bytes(shown)
+            if name == "seen":  # it means nothing elsewhere
+                differs &= covered(answered.right, len(shown))
+            if len(frames := np.flatnonzero(differs)):
                 differences[name] = np.empty(len(frames), DIFFERENCE)
                 differences[name]["t"], differences[name]["entry"] = frames, layer[frames]
         return StoredTrack(shown, differences)
@@ -52,11 +54,11 @@ class StoredTrack(NamedTuple):
     def given_to(self, point: Point) -> Point:
         computed, detected, seen = map(self._layer, LAYERS)
         answered = replace(point.answered, seen=seen) if point.answered.right else point.answered
-        is_labelled = bool((detected != computed).any())
+        is_labelled = bool((as_bytes(detected) != as_bytes(computed)).any())
         return replace(point, track=computed, detected=detected if is_labelled else None, answered=answered)
 
     def _layer(self, name: str) -> Shaped[np.ndarray, " T"]:
-        layer = self.shown.copy()
+        layer = copied(self.shown)
         if (rows := self.differences.get(name)) is not None:
             layer[rows["t"]] = rows["entry"]
         return layer
