@@ -14,10 +14,11 @@ from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.clips import open_clip
 from retracker.study.project.detector import Exchange, exchanges_of, followed_orders
 from retracker.study.project.intervals import Interval
-from retracker.study.project.labelling import exchange
+from retracker.study.project.labelling import exchange, label
 from retracker.study.project.new_tracks import Run, take
 from retracker.study.project.project_file import Project, write_project
 from retracker.study.project.records import Chosen
+from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.spreading import spread_next
 
@@ -134,6 +135,29 @@ def test_a_track_that_was_led_through_a_cleared_label_is_doubted_there(opened, r
     give(session, replace(led, keyframes=torch.tensor([[0, 20, 30, 33]]).double()))
     assert not session.points[1].anchors
     assert doubtful_mask(tracks_of(session))[18:23, 0].all()
+
+
+def test_taking_an_answer_back_reaches_what_an_exchange_has_moved_of_it(opened, result):
+    session = opened(result)
+    hide_nose(session)
+    exchange(session, [1, 3], 25)
+    label(session, Scheme(parts=("nose", "tail"), animals=("ann", "bob")), 20, {"ann_nose": None})
+    assert tracks_of(session).visible.all()
+
+
+def test_a_right_interval_outlasts_a_move_of_its_label(opened, result):
+    session = opened(result)
+    approve(session, 20, [(1, 5, 34)])
+    session.correct(1, 20, [30.5, 30])
+    assert asked(session) == []
+
+
+def test_a_right_interval_keeps_its_animal_where_new_tracks_confuse_it(opened, result):
+    session, confused = opened(result), better(result)
+    approve(session, 20, [(1, 5, 34)])
+    confused.tracks[25:] = confused.tracks[25:, [2, 3, 0, 1]]
+    give(session, replace(confused, keyframes=torch.tensor([[0, 20, *PLACES[0]]]).double()))
+    assert torch.equal(tracks_of(session).tracks[5:35, 0], result.tracks[5:35, 0])
 
 
 def test_tracking_a_clicked_point_again_keeps_its_answered_intervals(opened, result):

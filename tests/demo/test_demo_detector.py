@@ -442,7 +442,7 @@ def test_marks_stay_on_an_animal_that_new_tracks_name_otherwise(labelled, moved)
     }
     followed = tracks["tracks"].swapaxes(0, 1)[:, :, None].copy()
     followed[3:] = followed[3:, ::-1]
-    other = sorted_marks(points, np.array([[1], [2]]), followed)[2]
+    other = sorted_marks(points, np.array([[1], [2]]), followed, labels_hold=True)[2]
     assert (other.wrong, list(other.occluded)) == (moved, [5])
 
 
@@ -452,7 +452,7 @@ def test_the_mark_of_a_track_that_had_jumped_onto_another_animal_stays_with_its_
     followed = tracks["tracks"].swapaxes(0, 1)[:, :, None].copy()
     tracks["tracks"][:, 1] = [[50], [49.5]]
     points = {1: Point(1, 0.0, (), tracks[0], "ann", wrong=((1, 1),)), 2: Point(2, 0.0, (), tracks[1], "bob")}
-    assert sorted_marks(points, np.array([[1], [2]]), followed)[1].wrong == ((1, 1),)
+    assert sorted_marks(points, np.array([[1], [2]]), followed, labels_hold=True)[1].wrong == ((1, 1),)
 
 
 def test_columns_are_arranged_by_animal_and_part_whatever_their_order():

@@ -133,7 +133,6 @@ class Person:
         (part, t), x = self.choose(), self.random.randrange(10, 80)
         said = self.edit(part, "PUT", "/labels", t=t, answers={part: [x, 40]})
         said.labels[t] = [x, 40]
-        said.right.pop(t, None)
         said.overrule(range(t - REACH, t + REACH + 1), (said.hidden, said.right))
         said.wrong = [frame for frame in said.wrong if frame != t]
         self.removed = set()

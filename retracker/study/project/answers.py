@@ -30,14 +30,14 @@ def approve(session: Session, t: int, parts: Iterable[Sequence[int]]) -> None:
 def hide(session: Session, t: int, keys: Iterable[int], stretches: Mapping[int, range] | None = None) -> None:
     """Say that points cannot be seen in frame ``t``, nor near it in their doubtful ``stretches``.
 
-    A clicked point is removed if that takes back all that was said of it.
+    A clicked point goes with its only keyframe, unless it has other answers that a detector can learn.
     """
     session.clip.check_frame(t)
     points = dict(session.points)
     for key in keys:
         point, stretch = session.point(key), (stretches or {}).get(key, range(0))
         points[key] = point.hidden_in(t)
-        if points[key].kind is not point.kind and not point.occluded:
+        if points[key].kind is not point.kind and not (point.name and point.occluded):
             del points[key]
         elif t in stretch and stretch != range(t, t + 1) and point.kind is not Kind.FIXED:
             session.clip.check_frame(stretch[0])

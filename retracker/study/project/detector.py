@@ -124,20 +124,23 @@ def order_by_labels(
 
 
 def sorted_marks(
-    points: dict[int, Point], keys: Int[np.ndarray, "A P"], followed: Float[np.ndarray, "T A P 2"]
+    points: dict[int, Point],
+    keys: Int[np.ndarray, "A P"],
+    followed: Float[np.ndarray, "T A P 2"],
+    *,
+    labels_hold: bool,
 ) -> dict[int, Point]:
     """Keep the marks and the answered intervals on their animals, which new tracks may name otherwise.
 
-    A frame with a label keeps its names.
+    A frame with a label keeps its names. If the ``labels_hold``, so does an interval that was called right.
     """
     own = [points[key] for key in keys.ravel().tolist()]
     is_marked = np.zeros((len(followed), len(own)), bool)
     for n, point in enumerate(own):
         is_marked[:, n] = covered(point.wrong + point.answered.hidden, len(followed))
         is_marked[list(point.occluded), n] = True
-    is_answered = is_marked.any(1) | covered(
-        [one for point in own for one in point.answered.right], len(followed)
-    )
+    is_right = covered([one for point in own for one in point.answered.right], len(followed))
+    is_answered = np.where(is_right, not labels_hold, is_marked.any(1))
     is_answered[[anchor.t for point in own for anchor in point.labels]] = False
     shown = [point.shown for point in own]
 

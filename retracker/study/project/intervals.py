@@ -85,10 +85,10 @@ class Answered:
         seen[is_new] = shown[is_new]
         return replace(self, right=(*self.right, *intervals), seen=seen)
 
-    def without(self, t: int) -> Answered:
-        """Take back the answers that were given in a frame."""
+    def without(self, t: int, *, of_another: bool = False) -> Answered:
+        """Take back the answers of a frame, or else what an exchange has brought of another point's."""
         hidden, right = (
-            tuple(one for one in own if not one.first <= t == one.t <= one.last)
+            tuple(one for one in own if one.t != t or (one.first <= t <= one.last) == of_another)
             for own in (self.hidden, self.right)
         )
         return Answered(hidden, right, self.seen)

@@ -46,8 +46,16 @@ def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer
         point = points[roles[name]]
         if isinstance(answer, Anchor):
             points[roles[name]] = point.corrected(answer)
+        elif answer == HIDDEN:
+            points[roles[name]] = point.hidden_in(t)
         else:
-            points[roles[name]] = point.hidden_in(t) if answer == HIDDEN else point.without_label(t)
+            points[roles[name]] = point.without_label(t)
+            if point.answered.without(t) != point.answered:
+                points |= {
+                    role: replace(other, answered=other.answered.without(t, of_another=True))
+                    for role, other in points.items()
+                    if other.part == point.part
+                }
     session.edit(points=session.points | {point.key: point for point in points.values()})
 
 

@@ -107,9 +107,10 @@ def _former_orders(
 def _sort_answers(session: Session, keys: np.ndarray, followed: np.ndarray, *, look_alike: bool) -> None:
     """Give the answers on tracks, and the first labels of animals that look alike, to those followed."""
     share = share_detected(session.work)
+    labels_hold = not look_alike or share == 1
     if share > 0:
-        session.amend(sorted_marks(session.points, keys, followed).values())
-    if look_alike and share < 1:
+        session.amend(sorted_marks(session.points, keys, followed, labels_hold=labels_hold).values())
+    if not labels_hold:
         session.amend(sorted_labels(session.points, keys, followed, range(len(followed))).values())
 
 

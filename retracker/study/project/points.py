@@ -158,7 +158,7 @@ class Point:
         """The frame is stale until the label has spread, and is no longer marked as wrong."""
         t = anchor.t
         if any(old.t == t and dist(old, anchor) > MOVED_PX for old in self.labels):
-            return self.without_label(t)._with_keyframe(anchor)
+            return replace(self.without_label(t), answered=self.answered)._with_keyframe(anchor)
         track, shown = self.track.copy(), self.shown[t]
         track[t] = (anchor.x, anchor.y), True, 1.0, True, True
         earlier = [(first, min(last, t - 1)) for first, last in self.wrong if first < t]
@@ -195,8 +195,9 @@ class Point:
         """A copy that is hidden in a frame, whatever its track says."""
         shown = self.shown[t]
         estimate = tuple(shown["tracks"].tolist()) if shown["known"] else ()
-        point = self if self.kind is Kind.FIXED or t in self.occluded else self.without_label(t)
-        return replace(point, occluded={**self.occluded, t: estimate})
+        point = self if self.kind is Kind.FIXED else self.without_label(t)
+        answered = replace(point.answered, hidden=self.answered.hidden)
+        return replace(point, occluded={**self.occluded, t: estimate}, answered=answered)
 
     def _unhidden(self, t: int) -> Point:
         return replace(self, occluded={frame: xy for frame, xy in self.occluded.items() if frame != t})
@@ -204,10 +205,7 @@ class Point:
     def without_label(self, t: int) -> Point:
         """A copy that has no answer in a frame, nor anything that followed from it."""
         anchors = tuple(anchor for anchor in self.anchors if anchor.t != t)
-        answered = self.answered.without(t)
-        if t not in self.occluded:  # a label that has overruled a hidden interval does not take it along
-            answered = replace(answered, hidden=self.answered.hidden)
-        point = replace(self._unhidden(t), anchors=anchors, answered=answered)
+        point = replace(self._unhidden(t), anchors=anchors, answered=self.answered.without(t))
         if len(anchors) == len(self.anchors):
             return point
         if self.kind is Kind.DETECTED and self.has_track:
