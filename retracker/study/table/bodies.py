@@ -14,10 +14,13 @@ from retracker.study.table.recordings import Recording
 
 TAIL_BASE = re.compile(r"tail.?(base|root|start)|(base|root).{0,4}tail", re.IGNORECASE)
 TAIL = re.compile("tail|caud|schwanz|staart|svans|queue|cola|coda|ogon|хвост|尾|꼬리", re.IGNORECASE)
-TIP = re.compile("tip|end|spitze|punt|bout", re.IGNORECASE)
+BASE = re.compile("base|basis|root", re.IGNORECASE)
+TIP = re.compile("tip|ende?|spitze|p[uo]nta?|bout", re.IGNORECASE)
+BEYOND_BASE = re.compile(f"mid|distal|{TIP.pattern}", re.IGNORECASE)
+NOSE = "nose|snout|beak|rostrum"
 TRUNK = re.compile("spine|back|body", re.IGNORECASE)
 # How the ends of a body are called, the likeliest first. Legs and wings may well be farther apart.
-FRONTS = tuple(re.compile(name, re.IGNORECASE) for name in ("nose|snout|beak|rostrum", "head|mouth"))
+FRONTS = tuple(re.compile(name, re.IGNORECASE) for name in (f"^({NOSE})(.?tip)?$", NOSE, "head|mouth"))
 REARS = (TAIL_BASE, *(re.compile(name, re.IGNORECASE) for name in ("abdomen|rump", "tail")))
 MIN_STEM = 4  # letters, with which the names of a series of points begin
 
@@ -31,13 +34,15 @@ MIN_TRAVEL = 0.1
 # Of the frame. If such points span more than the first, only those within the second are taken to be of one
 # body, unless names tell its length.
 WIDE, CLOSE = 0.25, 0.1
+MAX_DETOUR = 1.25  # the way from one end of a body to the other over a part of its trunk, by the straight one
+MIN_ABSENCE = 0.05  # of a video
 
 
 class Body(NamedTuple):
     """The points that may not belong to a body."""
 
     landmarks: list[str]  # they stay in place while the animal roams, and so do not
-    strays: list[str]  # they do not keep their distance from the rest, or nothing shows that they would
+    strays: list[str]  # nothing shows that they keep their distance from the rest, or they stay without it
     ends_without_tail: list[str]  # empty if its rear end is no tail's
 
 
@@ -64,7 +69,9 @@ def body_in(recording: Recording) -> Body:
     is_landmark = is_stray = np.zeros(len(names), bool)
     if not setup.body_parts:
         frame_px = max(tracks.size) if tracks.size else np.nanmax([poses.real, poses.imag])
-        is_landmark, is_stray = _outsiders(_pairs(poses), names, setup.body_ends, float(frame_px))
+        assert tracks.times is not None
+        times = tracks.times[rows].numpy()
+        is_landmark, is_stray = _outsiders(poses, times, names, setup.body_ends, float(frame_px))
     is_body = ~(is_landmark | is_stray)
     ends = [] if setup.body_ends else _ends_without_tail(poses[:, is_body], names[is_body])
     return Body(names[is_landmark].tolist(), names[is_stray].tolist(), ends)
@@ -88,6 +95,11 @@ def _named(names: np.ndarray, kinds: Sequence[re.Pattern[str]]) -> Bool[np.ndarr
     return next((chosen for chosen in selections if chosen.any()), np.zeros(len(names), bool))
 
 
+def _called(names: np.ndarray, kinds: Sequence[re.Pattern[str]]) -> Bool[np.ndarray, " P"]:
+    """Select the parts of all these kinds."""
+    return np.any([_named(names, [kind]) for kind in kinds], axis=0)
+
+
 def _pairs(poses: paths.Poses) -> _Pairs:
     rows = []
     for part in poses.T:
@@ -98,18 +110,19 @@ def _pairs(poses: paths.Poses) -> _Pairs:
 
 
 def _outsiders(
-    pairs: _Pairs, names: np.ndarray, ends: Sequence[str], frame_px: float
+    poses: paths.Poses,
+    times: Float[np.ndarray, " T"],
+    names: np.ndarray,
+    ends: Sequence[str],
+    frame_px: float,
 ) -> tuple[Bool[np.ndarray, " P"], Bool[np.ndarray, " P"]]:
     """Find the landmarks and the strays."""
+    pairs = _pairs(poses)
     ranges = pairs.ranges
-    is_landmark = ((ranges.T > ROAMING * frame_px) & (ranges < STILL * ranges.T)).any(0)
-    is_end = np.isin(names, ends)
-    # A port for nose pokes is no nose, but a mouse that freezes beside a robot is still the animal.
-    for is_candidate in (~is_landmark, np.ones_like(is_landmark)):
-        fronts, rears = (_named(np.where(is_candidate, names, ""), kinds) for kinds in (FRONTS, REARS))
-        if not is_end.any() and fronts.any() and rears.any():
-            is_end = fronts | rears
-    is_landmark &= ~is_end
+    is_still = ((ranges.T > ROAMING * frame_px) & (ranges < STILL * ranges.T)).any(0)
+    is_end = np.isin(names, ends) if ends else _named_ends(pairs, names, is_still)
+    is_anchor = is_end if is_end.any() else _resting_body(pairs, names, is_still, frame_px)
+    is_landmark = is_still & ~is_anchor
 
     length = np.nan_to_num(pairs.farthest[np.ix_(is_end, is_end)]).max(initial=0)
     least, most = np.minimum(ranges, ranges.T), np.maximum(ranges, ranges.T)
@@ -122,8 +135,67 @@ def _outsiders(
     _, groups = connected_components(is_linked, directed=False)
 
     busiest = np.bincount(groups, ranges.diagonal() * ~is_landmark).argmax()
-    is_body = np.isin(groups, groups[is_end] if is_end.any() else busiest)
+    is_body = np.isin(groups, groups[is_anchor] if is_anchor.any() else busiest)
+    is_body &= ~_left_behind(pairs, np.isfinite(poses) & is_body, times, is_end) | _named(names, [TAIL])
     return is_landmark, ~is_body & ~is_landmark
+
+
+def _named_ends(pairs: _Pairs, names: np.ndarray, is_still: Bool[np.ndarray, " P"]) -> Bool[np.ndarray, " P"]:
+    """Select the points that are called the front and the rear of a body, if there are both."""
+    # A port for nose pokes is no nose, but a mouse that freezes beside a robot is still the animal.
+    for candidates in (np.where(is_still, "", names), names):
+        fronts, rears = _called(candidates, FRONTS), _named(candidates, REARS)
+        if fronts.any() and rears.any():
+            lengths = np.fmin.reduce(pairs.farthest[rears])
+            is_far = lengths > MAX_STRETCH * np.fmin.reduce(lengths[fronts])
+            return _named(np.where(is_far, "", candidates), FRONTS) | rears
+    return np.zeros(len(names), bool)
+
+
+def _resting_body(
+    pairs: _Pairs, names: np.ndarray, is_still: Bool[np.ndarray, " P"], frame_px: float
+) -> Bool[np.ndarray, " P"]:
+    """Select still points that look more like an animal, by a name or their shape, than those that roam."""
+    is_chosen = np.zeros(len(names), bool)
+    if _called(names[~is_still], FRONTS + REARS).any():
+        return is_chosen
+    is_near = (pairs.nearest < WIDE * frame_px) & np.outer(is_still, is_still)
+    _, groups = connected_components(is_near, directed=False)
+    for group in np.unique(groups[is_still]):
+        is_own = groups == group
+        has_end = any(kind.fullmatch(name) for kind in FRONTS + REARS for name in names[is_own])
+        is_trunk = is_own.sum() > 2 and (is_near & _between(pairs, is_own))[np.ix_(is_own, is_own)].all()
+        if has_end:
+            return is_own
+        if is_trunk and (~is_still).sum() == 1:
+            is_chosen = is_own
+    return is_chosen
+
+
+def _left_behind(
+    pairs: _Pairs,
+    is_seen: Bool[np.ndarray, "T P"],
+    times: Float[np.ndarray, " T"],
+    is_end: Bool[np.ndarray, " P"],
+) -> Bool[np.ndarray, " P"]:
+    """Select the points beside a body that never travel, and are seen for long while the body is not."""
+    is_body = is_seen.any(0)
+    is_absent = ~is_seen[:, is_end].any(1) if is_end.any() else 2 * is_seen.sum(1) < is_body.sum()
+    is_absent = paths.lasting(is_absent, np.append(times, times[-1]), paths.MAX_GAP_S)
+    stays = is_seen[is_absent].sum(0) > MIN_ABSENCE * len(times)
+    is_rest = is_body & ~stays
+    if is_rest.sum() < 2:
+        return np.zeros_like(stays)
+    length = np.nan_to_num(pairs.nearest[np.ix_(is_rest, is_rest)]).max()
+    is_still = pairs.ranges.diagonal() < MIN_TRAVEL * length + paths.MIN_DISTANCE_PX
+    return stays & is_still & ~_between(pairs, is_rest)
+
+
+def _between(pairs: _Pairs, is_body: Bool[np.ndarray, " P"]) -> Bool[np.ndarray, " P"]:
+    """Select the points that lie on the trunk between the two most distant parts of a body."""
+    lengths = np.nan_to_num(pairs.nearest) * np.outer(is_body, is_body)
+    front, rear = np.unravel_index(lengths.argmax(), lengths.shape)
+    return pairs.nearest[front] + pairs.nearest[rear] <= MAX_DETOUR * lengths[front, rear]
 
 
 def _ends_without_tail(poses: paths.Poses, names: np.ndarray) -> list[str]:
@@ -132,21 +204,38 @@ def _ends_without_tail(poses: paths.Poses, names: np.ndarray) -> list[str]:
         return []
     ends = ends_of(poses, names).tolist()
     for front, rear in (ends, ends[::-1]) if len(ends) == 2 else ():
+        if _says_tail(names[front]) or _called(names, FRONTS)[rear]:
+            continue
         lengths = paths.quantiles(abs(poses - poses[:, front, None]), [0.5])[0]
-        inward = [name for name in names[np.argsort(-lengths)] if name != names[front]]
-        tail = [name for name in inward if _is_one_tail(name, names[rear])]
-        if 1 < len(tail) < len(inward) + bool(TAIL.search(names[rear])) and tail == inward[: len(tail)]:
-            return [str(names[front]), str(tail[-1])]
-        # People call the base of a tail "tail". Without a lone tip, there must be more left than a head.
-        is_tip = tail == inward[:1] and TAIL.search(names[rear]) and TIP.search(names[rear])
-        if is_tip and (len(names) > 3 or FRONTS[0].search(names[front])):
-            return [str(names[front]), str(inward[1])]
+        between = [n for n in np.argsort(lengths) if 0 < lengths[n] < lengths[rear]]
+        outward = names[[front, *between, rear]].tolist()
+        base = _start_of_tail(outward)
+        # People call the base of a tail "tail". Before a later point, there must be more left than a head.
+        is_beyond = base < len(outward) and _says_tail(outward[base]) and BEYOND_BASE.search(outward[base])
+        if is_beyond and base > 1 and (len(names) > 3 or re.search(NOSE, outward[0], re.IGNORECASE)):
+            base -= 1
+        if base < len(outward) - 1:
+            return [outward[0], outward[base]]
     return []
 
 
-def _is_one_tail(name: str, last: str) -> bool:
-    """Tell whether two points are called a tail, or are of one series that may be one in any language."""
-    if TAIL.search(last):
-        return bool(TAIL.search(name))
-    stems = [re.sub(r"\d+", "", one).casefold()[:MIN_STEM] for one in (name, last)]
-    return not TRUNK.search(last) and stems[0] == stems[1]
+def _says_tail(name: str) -> bool:
+    """A tip that is not said to be that of anything else is that of a tail."""
+    return bool(TAIL.search(name) or TIP.fullmatch(name))
+
+
+def _start_of_tail(outward: list[str]) -> int:
+    """Find the first point that may be of a tail, among the names from front to rear. Else their number."""
+    last = outward[-1]
+    has_tip = _says_tail(last)
+    for n, name in enumerate(outward[1:], 1):
+        if TAIL.search(name) or (has_tip and BASE.fullmatch(name)):
+            return n
+    if has_tip:
+        return len(outward) - 1
+
+    # A series of names at the rear may be a tail in any language.
+    stems = [re.sub(r"\d+", "", name).casefold()[:MIN_STEM] for name in outward]
+    first = stems.index(stems[-1], 1)
+    is_series = first > 1 and len(set(stems[first:])) == 1 and not TRUNK.search(last)
+    return first if is_series else len(outward)
