@@ -5,7 +5,7 @@ from collections.abc import Callable
 from retracker.demo.requests import Json, integer, positions
 from retracker.study.errors import UserError
 from retracker.study.project.answers import approve, approve_touch, hide
-from retracker.study.project.labelling import HIDDEN, Answer, exchange, label
+from retracker.study.project.labelling import HIDDEN, Answer, exchange, label, take_back
 from retracker.study.project.points import checked_name
 from retracker.study.project.records import Chosen
 from retracker.study.project.scheme import Scheme
@@ -51,7 +51,7 @@ def mark_wrong(session: Session, body: Json) -> None:
 
 
 def set_labels(scheme: Scheme, session: Session, body: Json) -> None:
-    """``answers`` has a position, "hidden" or null for some names."""
+    """``answers`` has a position, "hidden" or null for some names; with ``back``, their former ones."""
     t = integer(body, "t")
     if not isinstance(body.get("answers"), dict):
         raise UserError("answers: expected an object")
@@ -61,7 +61,7 @@ def set_labels(scheme: Scheme, session: Session, body: Json) -> None:
         else session.clip.anchor(t, *positions([answer])[0])
         for name, answer in body["answers"].items()
     }
-    label(session, scheme, t, answers)
+    (take_back if body.get("back") is True else label)(session, scheme, t, answers)
 
 
 def exchange_animals(session: Session, body: Json) -> None:

@@ -60,7 +60,7 @@ def remove_unused(home: Path, uploads: list[Path]) -> None:
         return
     for file in (*uploads, home / ORIGIN):
         host.remove(file)
-    for folder in (home / UPLOADS, home):
+    for folder in (*sorted(home.glob(f"{UPLOADS}/**/"), reverse=True), home):
         with suppress(OSError):
             folder.rmdir()
 

@@ -3,10 +3,12 @@
 import re
 from pathlib import Path
 
+from retracker.media.labels.formats.project import UPLOADS
 from retracker.study.errors import UserError
 
 HEAD_BYTES = 512
 MAX_STEM = 50  # characters of an upload's name that any file system takes
+MAX_DEPTH = 4  # names in its path
 # What containers begin with. Playlists (.m3u8, ffconcat, .mpd ...) are not among them: they would make
 # FFmpeg open whatever files and addresses they name.
 SIGNATURES = {
@@ -35,6 +37,13 @@ def display_name(given: str) -> str:
 def file_stem(name: str) -> str:
     """The stem of a display name with its subfolders, as any file system takes it."""
     return re.sub(r"[^\w.-]+", "_", Path(name.replace("/", "_")).stem).strip("._") or "video"
+
+
+def upload_stem(name: str) -> Path:
+    """The path of a video's copy, without its suffix. It keeps the folders, by which rows are grouped."""
+    *folders, last = name.removeprefix(f"{UPLOADS}/").split("/")[-MAX_DEPTH:]
+    # A dot in a folder's name begins no suffix.
+    return Path(*(file_stem(f"{folder}.x")[:MAX_STEM] for folder in folders), file_stem(last)[:MAX_STEM])
 
 
 def with_suffix(path: Path, name: str) -> Path:

@@ -16,7 +16,7 @@ from retracker.demo.learner import Learner
 from retracker.demo.publishing import Publisher
 from retracker.demo.sessions import Sessions
 from retracker.demo.suggestions import shares_of, varied_frames
-from retracker.demo.uploads import MAX_STEM, file_stem, with_suffix
+from retracker.demo.uploads import upload_stem, with_suffix
 from retracker.detection.detector import Detector
 from retracker.detection.proposals import propose_among
 from retracker.media.files import replacing
@@ -96,9 +96,9 @@ class Workspace:
         """Move an uploaded video home, as its labels are of no use without it."""
         if self.home == self.folder:
             return upload
-        stem = file_stem(upload.name)[:MAX_STEM]
-        for name in chain([stem], numbered(stem)):
-            path = self.home / UPLOADS / f"{name}{upload.path.suffix}"
+        stem = self.home / UPLOADS / upload_stem(upload.name)
+        for name in chain([stem.name], numbered(stem.name)):
+            path = stem.with_name(f"{name}{upload.path.suffix}")
             if not path.exists():
                 break
         with suppress(OSError):  # saving says that the folder cannot be written

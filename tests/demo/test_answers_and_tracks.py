@@ -10,6 +10,7 @@ import torch
 from test_demo_answers import PLACES, T, asked, hide_nose, opened, result, tracker, tracks_of, video  # noqa: F401
 
 from retracker.results.review import APPROVED, DISMISSED, doubtful_mask
+from retracker.study.project import labelling
 from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.clips import open_clip
 from retracker.study.project.detector import Exchange, exchanges_of, followed_orders
@@ -143,6 +144,25 @@ def test_taking_an_answer_back_reaches_what_an_exchange_has_moved_of_it(opened, 
     exchange(session, [1, 3], 25)
     label(session, Scheme(parts=("nose", "tail"), animals=("ann", "bob")), 20, {"ann_nose": None})
     assert tracks_of(session).visible.all()
+
+
+@pytest.mark.parametrize("answer", ["hidden", "right"])
+def test_backspace_after_delete_restores_the_interval_of_an_answer(opened, result, answer):
+    session, scheme = opened(result), Scheme(parts=("nose", "tail"), animals=("ann", "bob"))
+    hide_nose(session) if answer == "hidden" else approve(session, 20, [(1, 5, 34)])
+    answered = tracks_of(session)
+    label(session, scheme, 20, {"ann_nose": None})
+    former = answer if answer == "hidden" else session.clip.anchor(20, *PLACES[0])
+    labelling.take_back(session, scheme, 20, {"ann_nose": former})
+    assert same(tracks_of(session), answered)
+
+
+def test_backspace_leaves_a_later_edit_of_another_kind(opened, result):
+    session, scheme = opened(result), Scheme(parts=("nose", "tail"), animals=("ann", "bob"))
+    label(session, scheme, 20, {"ann_nose": "hidden"})
+    session.mark_wrong(2, [(3, 5)])
+    labelling.take_back(session, scheme, 20, {"ann_nose": None})
+    assert (session.points[1].occluded, session.points[2].wrong) == ({}, ((3, 5),))
 
 
 def test_a_right_interval_outlasts_a_move_of_its_label(opened, result):

@@ -214,3 +214,19 @@ def test_the_apps_own_copies_are_no_videos_of_a_folder_above(start, video, detec
         assert list(dict(work(app))) == ["day/a.mp4"]
     with start(home) as app:
         assert work(app) == [("uploads/a.mp4", 1)]
+
+
+def test_the_videos_of_an_opened_project_keep_their_folders(start, video, tmp_path):
+    names = "ctrl/m1.mp4", "drug 1.5/m1.mp4"
+    project = tmp_path / "elsewhere/x.retracker"
+    project.parent.mkdir()
+    with start(copies(video, tmp_path / "study", *names)) as app:
+        project.write_bytes(app.ask(0, "POST", "/project", settings={}, film=True).content)
+    for count in (1, 2):
+        with start(saved=project, save_in=project.parent) as app:
+            click(app, 0, count)
+            listed = [name for name, _ in work(app)]
+    assert listed == ["uploads/ctrl/m1.mp4", "uploads/drug_1.5/m1.mp4"]
+    assert videos_named([str(copies(video, project.parent, "a.mp4"))]) == videos_named(
+        [str(project.parent / "a.mp4")]
+    )

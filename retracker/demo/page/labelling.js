@@ -181,8 +181,8 @@ export class Labelling {
     return changed;
   }
 
-  send(t, answers) {
-    return this.on.change(() => own("PUT", "/labels", { t, answers: Object.fromEntries(answers) }));
+  send(t, answers, { back = false } = {}) {
+    return this.on.change(() => own("PUT", "/labels", { t, answers: Object.fromEntries(answers), back }));
   }
 
   takeBack() {
@@ -190,7 +190,7 @@ export class Labelling {
       const last = this.history.pop();
       if (!last) return this.on.toast("No label to take back. To remove an earlier one, choose it in the list and press Delete");
       await this.on.visit(last.session, last.t);
-      await this.send(last.t, last.answers);
+      await this.send(last.t, last.answers, { back: true });
       this.chosen = last.answers.find(([, answer]) => !answer)?.[0];
       return this.videos.refresh();
     });

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from math import dist
 from unicodedata import normalize
 
 import numpy as np
@@ -9,6 +10,7 @@ import numpy as np
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.study.errors import Conflict, NotFound
 from retracker.study.project.detector import Exchange
+from retracker.study.project.intervals import MOVED_PX
 from retracker.study.project.points import TRACK, Anchor, Kind, Point
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session, Work
@@ -57,6 +59,28 @@ def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer
                     if other.part == point.part
                 }
     session.edit(points=session.points | {point.key: point for point in points.values()})
+
+
+def take_back(session: Session, scheme: Scheme, t: int, former: Mapping[str, Answer]) -> None:
+    """Give points their former answers. If the last edit has changed those, undoing it restores all else."""
+    steps = session.history["undo"]
+    had = steps and _has_answers(steps[-1].work, scheme, t, former)
+    if had and not _has_answers(session.work, scheme, t, former):
+        session.revert("undo")
+    else:
+        label(session, scheme, t, former)
+
+
+def _has_answers(work: Work, scheme: Scheme, t: int, answers: Mapping[str, Answer]) -> bool:
+    points = {scheme.points[role]: point for role, point in points_of(work, scheme).items()}
+
+    def has(point: Point | None, answer: Answer) -> bool:
+        own = [one for one in point.labels if one.t == t] if point else []
+        if isinstance(answer, Anchor):
+            return any(dist(one, answer) <= MOVED_PX for one in own)
+        return not own and (point is not None and t in point.occluded) == (answer == HIDDEN)
+
+    return all(has(points.get(name), answer) for name, answer in answers.items())
 
 
 def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:

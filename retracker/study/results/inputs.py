@@ -63,9 +63,8 @@ def videos_named(words: Sequence[str]) -> list[Video]:
 def recordings_below(folder: Path) -> Iterator[Path]:
     """Yield the videos at any depth, without the copies that the app keeps for its work on a subfolder."""
     for video in videos_below(folder):
-        home = video.parent.parent
-        is_upload = video.parent.name == UPLOADS and folder in home.parents
-        if not (is_upload and (home.match(HOMES) or (home / PROJECT).is_file())):
+        homes = (one.parent for one in video.parents if one.name == UPLOADS and folder in one.parent.parents)
+        if not any(home.match(HOMES) or (home / PROJECT).is_file() for home in homes):
             yield video
 
 
