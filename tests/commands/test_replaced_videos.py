@@ -63,7 +63,8 @@ def test_three_days_have_three_rows(run, measured):
         record(day)
         run(TRACK + "npz,csv,deeplabcut")
     assert rows(measured) == {"00001.avi": 3, "00001.avi (earlier 1)": 1, "00001.avi (earlier 2)": 2}
-    assert summarise(measured).notes == []
+    [note] = summarise(measured).notes
+    assert "00001.avi (earlier 1), 00001.avi (earlier 2)" in note and "move its result files away" in note
     VIDEO.unlink()
     assert sorted(rows(measured).values()) == [1, 2, 3]
 
@@ -73,7 +74,7 @@ def test_a_new_video_does_not_get_the_row_of_the_earlier_one(run):
     run(TRACK + "npz")
     record(2)
     assert rows() == {"00001.avi (earlier 1)": 1}
-    assert summarise("study").notes == ["Left out 00001.avi: not tracked."]
+    assert summarise("study").notes[0] == "Left out 00001.avi: not tracked."
 
 
 @pytest.mark.parametrize("formats", ["csv", "npz,csv"])

@@ -214,11 +214,19 @@ def fragments():
     return {f"track_{t}": np.where(is_own[t], walk(), np.nan) for t in range(NUM_FRAMES)}
 
 
+def test_fragments_are_joined_unless_they_would_fill_the_memory(folder, monkeypatch):
+    write(folder / ANALYSIS, fragments())
+    [row] = summarise(folder, Setup(num_animals=1)).rows
+    assert row["distance_px"] == pytest.approx(58)
+    monkeypatch.setattr("retracker.media.labels.sleap_predictions.MAX_CELLS_OF_FRAGMENTS", NUM_FRAMES**2)
+    with pytest.raises(ValueError, match="30 tracks, but at most 1 in a frame"):
+        summarise(folder)
+
+
 @pytest.mark.parametrize(
     ("name", "animals", "cause"),
     [
         (SLP, {1: walk(), 2: walk(1, 40)}, "several animals in a frame, but no tracks"),
-        (ANALYSIS, fragments(), "30 tracks, but at most 1 in a frame"),
         (TABLE, {"": np.vstack([walk(), walk()])}, "has 60 frames, but the video has 30"),
     ],
 )

@@ -27,7 +27,7 @@ from test_foreign_results import (  # noqa: F401 -- fixtures
 )
 
 from retracker import summarise
-from retracker.study.results.identities import alternates, num_exchanges
+from retracker.study.results.slots import alternates, num_exchanges
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
 from foreign_files import (
@@ -336,6 +336,11 @@ def test_a_false_second_instance_is_no_animal_in_an_analysis_file(folder):
     false[FRAMES != 7] = np.nan
     write(folder / ANALYSIS, {1: false, 2: walk()})
     assert distances(folder) == [("mouse1.mp4", "track_0", 58)]
+
+
+def test_a_single_point_may_dart_any_distance():
+    places = np.repeat(np.cumsum(60 * np.exp(2.5j * np.arange(40))), 20)
+    assert not alternates(places, measured_px=0) and alternates(places, measured_px=10)
 
 
 def test_a_single_animal_keeps_its_numbers_if_one_part_keeps_jumping(folder):

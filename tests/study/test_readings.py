@@ -9,6 +9,7 @@ from test_summary import read_csv, tracks_of
 
 from retracker import Circle, Polygon, Rest, Setup, Trial, read_setup, save_setup, summarise
 from retracker.__main__ import main
+from retracker.study.table import rows as table_rows
 
 MOUSE = {"nose": 35, "back": 0, "tail_base": -35}
 CORNERS = {"a": 20 + 20j, "b": 580 + 20j, "c": 580 + 380j, "d": 20 + 380j}
@@ -115,6 +116,89 @@ def test_a_covered_nest_gives_its_time_to_the_zone_around_it():
     [row], _ = table(result, Setup(zones=[*zones, replace(nest, hides=True)]))
     true = [(abs(middle - 450 - 200j) < 60).sum() / 25, (middle.real > 300).sum() / 25]
     assert [row["time_in_nest_s"], row["time_in_right_s"]] == pytest.approx(true, rel=0.01)
+
+
+def in_nest(place):
+    middle = route([0, 4, 24, 28], np.array([100 + 200j, place, place, 100 + 200j]))
+    result = result_of(hidden(posed(middle), lambda own: abs(own - place) < 60))
+    return result, Circle("nest", (place.real, place.imag), 60, hides=True), (middle.real > 300).sum() / 25
+
+
+@pytest.mark.parametrize(
+    ("place", "wall", "arena"),
+    [(570 + 370j, 600, None), (480 + 200j, 500, None), (500 + 200j, 500, strip("arena", 0, 500))],
+    ids=["the frame", "a wall", "the arena"],
+)
+def test_a_nest_that_is_drawn_beyond_the_floor_is_in_the_zone_around_it(place, wall, arena):
+    result, nest, true = in_nest(place)
+    [row], note = table(
+        result, Setup(zones=[strip("left", 0, 300), strip("right", 300, wall), nest], arena=arena)
+    )
+    assert [row["time_in_right_s"], row["time_in_left_s"]] == pytest.approx([true, 28 - true], abs=0.1)
+    assert not note
+
+
+def test_a_nest_on_the_border_of_two_zones_settles_neither():
+    result, nest, _ = in_nest(310 + 200j)
+    [row], note = table(result, Setup(zones=[strip("left", 0, 300), strip("right", 300, 600), nest]))
+    assert {"time_in_left_s", "time_in_right_s"} <= empty_cells(
+        row
+    ) and "(left, right) has only a part" in note
+    assert row["time_in_nest_s"] > 20
+
+
+@pytest.mark.parametrize("dark", [None, True])
+@pytest.mark.parametrize("inner", [strip("far", 450, 600), Circle("far", (500, 300), 20)])
+def test_the_time_in_a_part_of_the_dark_half_is_not_known(dark, inner):
+    [row], note = table(light_dark(), Setup(zones=[*halves(dark).zones, inner]))
+    assert isnan(row["time_in_far_s"]) and note
+
+
+def test_halves_that_overlap_a_little_keep_their_numbers():
+    zones = [strip("light", 0, DOOR + 10), strip("dark", DOOR, 600, hides=True)]
+    [row], note = table(light_dark(), Setup(zones=zones))
+    assert row["time_in_light_s"] == pytest.approx(30, rel=0.03) and not note
+
+
+@pytest.mark.parametrize(
+    ("seconds", "xs", "trial"),
+    [
+        ([0, 5, 6, 60], [80, DOOR, 430, 430], Trial(start_s=0, duration_s=60)),
+        ([0, 5, 6, 60], [80, DOOR, 430, 430], Trial()),
+        ([0, 2, 3, 4, 5, 6, 7, 60], [80, DOOR, 430, DOOR, 200, DOOR, 430, 430], None),
+    ],
+)
+def test_a_mouse_that_stays_in_the_dark_to_the_end_needs_a_statement(seconds, xs, trial):
+    result = result_of(hidden(posed(route(seconds, np.array(xs) + 200j)), lambda own: own.real > DOOR))
+    [row], note = table(result, halves(trial=trial))
+    assert isnan(row["time_in_dark_s"]) and "hides" in note
+    [row], note = table(result, halves(dark=True, trial=trial or Trial()))
+    assert row["time_in_dark_s"] == pytest.approx(55 if trial else 56, rel=0.01) and not note
+
+
+@pytest.mark.parametrize("trial", [None, Trial()])
+@pytest.mark.parametrize("last", [300 + 200j, 300 + 90j, 60 + 60j])
+def test_an_open_field_keeps_its_numbers_after_a_brief_loss_and_when_the_mouse_is_lifted_out(trial, last):
+    middle = route(
+        [0, 10, 20, 40, 50, 60, 80], [60 + 60j, 300 + 70j, 540 + 60j, 300 + 200j, 60 + 340j, last, last]
+    )
+    times = np.arange(len(middle)) / 25
+    result = result_of(hidden(posed(middle), lambda _: (abs(times - 10) < 0.6) | (times > 60)))
+    [row], note = table(result, Setup(zones=[Circle("centre", (300, 200), 90), *halves().zones], trial=trial))
+    assert not empty_cells(row) and not note
+
+
+def test_a_gap_is_measured_again_only_for_its_own_animal_and_zones(monkeypatch):
+    wells = [Circle(f"w{n}", (50 + 100 * n, 200), 45) for n in range(6)]
+    is_lost = abs(np.arange(500) - 250) < 50
+    points = {}
+    for n in range(6):
+        larva = posed(50 + 100 * n + 200j + 35 * np.exp(1j * np.arange(500) / 40), {"head": 20, "tail": -20})
+        points |= {f"f{n}_{part}": own for part, own in hidden(larva, lambda _: is_lost).items()}
+    measured, entries = [], table_rows.paths.entries
+    monkeypatch.setattr(table_rows.paths, "entries", lambda *given: measured.append(1) or entries(*given))
+    assert "hides" in table(of_individuals(points), Setup(zones=wells))[1]
+    assert len(measured) <= 6 * (6 + 3)
 
 
 def test_a_brief_loss_at_a_border_leaves_nothing_empty():
@@ -268,6 +352,10 @@ def in_tracks(*pieces):
     for n, (walk, start, stop) in enumerate(pieces):
         is_own = np.isin(np.arange(len(walk)), range(start, stop))
         points |= {f"t{n}_{name}": np.where(is_own, own, np.nan) for name, own in posed(walk).items()}
+    return of_individuals(points)
+
+
+def of_individuals(points):
     individuals, parts = zip(*(name.split("_", 1) for name in points), strict=True)
     return result_of(points, noise_px=0, individuals=individuals, parts=parts)
 
@@ -306,6 +394,51 @@ def test_two_mice_that_are_lost_together_for_long_are_not_guessed():
     pieces = (UPPER, 0, 100), (LOWER, 0, 100), (UPPER + 120j, 300, 500), (LOWER - 100j, 300, 500)
     rows, note = table(in_tracks(*pieces), Setup(num_animals=2))
     assert all(isnan(row["distance_px"]) for row in rows) and "not clear which" in note
+
+
+@pytest.mark.parametrize("num_animals", [None, 2])
+def test_an_intruder_is_not_taken_for_the_resident_that_is_hidden(num_animals):
+    result = in_tracks((UPPER, 0, 100), (LOWER, 150, 500), (UPPER, 200, 500))
+    rows, note = table(result, Setup(num_animals=num_animals))
+    assert all(isnan(row["distance_px"]) for row in rows) and note
+    assert [row["measured_s"] for row in rows] == pytest.approx([16, 14] if num_animals else [4, 14, 12])
+
+
+def test_a_resident_that_reappears_in_its_place_is_no_intruder():
+    result = in_tracks((UPPER, 0, 100), (UPPER, 140, 500), (LOWER, 200, 500))
+    assert distances(result, Setup(num_animals=2)) == pytest.approx({"t0": 99 + 359, "t2": 299 / 2})
+
+
+@pytest.mark.parametrize(("stop", "start"), [(453, 450), (486, 485), (20, 10)])
+def test_a_short_track_may_overlap_the_one_that_it_continues(stop, start):
+    assert distances(in_tracks((UPPER, 0, stop), (UPPER, start, 500))) == pytest.approx({"t0": 499})
+
+
+def test_mice_that_huddle_stay_two():
+    assert len(distances(in_tracks((UPPER, 0, 500), (UPPER + 25j, 0, 500)))) == 2
+
+
+def with_spare(first, second):
+    """A third track has the first mouse in some of the frames 100 to 200, and the second in 300 to 400."""
+    frames = np.arange(500)
+    spare = np.where(np.isin(frames, first), UPPER, np.where(np.isin(frames, second), LOWER, np.nan))
+    walks = np.where(frames // 100 == 1, np.nan, UPPER), np.where(frames // 100 == 3, np.nan, LOWER), spare
+    return of_individuals(
+        {f"t{n}_{part}": walk + offset for n, walk in enumerate(walks) for part, offset in MOUSE.items()}
+    )
+
+
+@pytest.mark.parametrize("num_animals", [None, 2])
+def test_a_spare_track_fills_the_gaps_of_both_mice(num_animals):
+    result = with_spare(range(100, 201), range(300, 400))
+    assert distances(result, Setup(num_animals=num_animals)) == pytest.approx({"t0": 499, "t1": 499 / 2})
+
+
+def test_a_spare_track_that_begins_long_after_a_loss_needs_the_number_of_animals():
+    result = with_spare(range(140, 200), range(340, 400))
+    rows, note = table(result)
+    assert all(isnan(row["distance_px"]) for row in rows) and "num_animals" in note
+    assert distances(result, Setup(num_animals=2)) == pytest.approx({"t0": 458, "t1": 458 / 2})
 
 
 def test_more_animals_than_are_stated_are_refused():

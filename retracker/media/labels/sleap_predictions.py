@@ -31,7 +31,8 @@ PREDICTED = 1  # the type of an instance that no person has made
 CENTRED_FORMAT = 1.1  # before this version of .slp, (0, 0) is the corner of the first pixel
 NO_TRACK = "no track"  # the animal of the instances that were left over beside the tracks
 MAX_CROWDED_SHARE = 0.1  # of the frames of a single animal may have a second, false instance
-MAX_TRACKS_OF_ANIMAL = 10  # more are fragments, whose rows say nothing and whose arrays fill the memory
+# Each track gets a cell for every node and frame, so many short ones would fill the memory with empty cells.
+MAX_TRACKS_OF_ANIMAL, MAX_CELLS_OF_FRAGMENTS = 10, 2 * 10**7
 
 
 class PredictedVideo(NamedTuple):
@@ -45,10 +46,10 @@ class PredictedVideo(NamedTuple):
     lacks_tracks: bool = False  # its .slp has none
 
 
-class Identities(Enum):
-    """What a file itself says of who is who."""
+class Slots(Enum):
+    """What a file itself says of the animals in its slots."""
 
-    STATED = auto()  # it has tracks, or shows that it has only one animal
+    TRACKED = auto()  # it has tracks, or shows that it has only one animal
     UNKNOWN = auto()  # it is an export whose slots may hold any animal in each frame
 
 
@@ -88,16 +89,16 @@ def predicted_videos(path: Path) -> list[PredictedVideo]:
         raise _damaged(path, error) from error
 
 
-def read_predictions(path: Path, video: PredictedVideo) -> tuple[LabelGrid, Identities]:
+def read_predictions(path: Path, video: PredictedVideo) -> tuple[LabelGrid, Slots]:
     """Read one of these videos. Raises ValueError if the file is damaged, or does not tell animals apart."""
     if path.suffix.lower() == ".csv":
         instances, names, nodes = _read_csv(path)
-        identities = Identities.STATED if names else Identities.UNKNOWN
+        slots = Slots.TRACKED if names else Slots.UNKNOWN
     else:
         is_project = "videos_json" in hdf5_names(path)
         try:
             instances, names, nodes = _read_slp(path, video) if is_project else _read_h5(path)
-            identities = Identities.STATED if is_project else _identities_of(path, instances, names)
+            slots = Slots.TRACKED if is_project else _slots_of(path, instances, names)
         except DAMAGED as error:
             raise _damaged(path, error) from error
     has_position = np.isfinite(instances.xy).all(-1)
@@ -105,9 +106,9 @@ def read_predictions(path: Path, video: PredictedVideo) -> tuple[LabelGrid, Iden
         instances = instances._replace(scores=np.full_like(instances.scores, np.nan))
     instances = Instances(*(field[has_position.any(1)] for field in instances))
     _check_tracks(path, instances)
-    if identities is Identities.UNKNOWN and not _is_crowded(instances):  # as in the .slp, it is one animal
+    if slots is Slots.UNKNOWN and not _is_crowded(instances):  # as in the .slp, it is one animal
         instances = instances._replace(tracks=instances.tracks.clip(max=0))
-    return _by_track(instances, names, nodes, video.stored), identities
+    return _by_track(instances, names, nodes, video.stored), slots
 
 
 def _damaged(path: Path, error: Exception) -> ValueError:
@@ -223,14 +224,14 @@ def _read_h5(path: Path) -> tuple[Instances, list[str], list[str]]:
     return Instances(frames, tracks, xy, grid.confidence.reshape(-1, len(nodes))), names, nodes
 
 
-def _identities_of(path: Path, instances: Instances, names: list[str]) -> Identities:
+def _slots_of(path: Path, instances: Instances, names: list[str]) -> Slots:
     """Tell an analysis file whose tracks may be made up. It does not record whether a tracker was run.
 
     Without tracks, SLEAP up to 1.4 puts every instance into one nameless slot. sleap-io, which writes the
     exports of later versions, numbers as many slots as it needs, and fills them from the first.
     """
     if not any(names):
-        return Identities.UNKNOWN
+        return Slots.UNKNOWN
     with h5py.File(path, "r") as file:
         is_unscored = (
             "tracking_scores" in file and not np.nan_to_num(_array_of(file["tracking_scores"])).any()
@@ -240,7 +241,7 @@ def _identities_of(path: Path, instances: Instances, names: list[str]) -> Identi
     is_filled = np.isfinite(instances.xy).any((1, 2)).reshape(-1, len(names))
     is_packed = not (is_filled[:, 1:] & ~is_filled[:, :-1]).any()
     may_be_made_up = is_of_sleap_io and is_unscored and is_numbered and is_packed
-    return Identities.UNKNOWN if may_be_made_up else Identities.STATED
+    return Slots.UNKNOWN if may_be_made_up else Slots.TRACKED
 
 
 def _read_csv(path: Path) -> tuple[Instances, list[str], list[str]]:
@@ -274,7 +275,8 @@ def _check_tracks(path: Path, instances: Instances) -> None:
     if _is_crowded(instances, among=instances.tracks < 0):
         raise ValueError(f"{path}: has several animals in a frame, but no tracks; run SLEAP's tracker on it")
     num_tracks = len(np.unique(instances.tracks))
-    if num_tracks > MAX_TRACKS_OF_ANIMAL * counts.max():
+    num_cells = num_tracks * len(counts) * instances.xy.shape[1]
+    if num_tracks > MAX_TRACKS_OF_ANIMAL * counts.max() and num_cells > MAX_CELLS_OF_FRAGMENTS:
         fragments = f"{num_tracks} tracks, but at most {counts.max()} in a frame"
         raise ValueError(f"{path}: has {fragments}; join the tracks of each animal in SLEAP")
 

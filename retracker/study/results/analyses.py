@@ -18,14 +18,14 @@ from retracker.media.labels.formats import deeplabcut, sleap
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import are_several, point_name
 from retracker.media.labels.records import MISCOUNTED, StoredVideo
-from retracker.media.labels.sleap_predictions import Identities, PredictedVideo, predicted_videos
+from retracker.media.labels.sleap_predictions import PredictedVideo, Slots, predicted_videos
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, MAX_CELLS
 from retracker.media.resizing import Size, format_size
 from retracker.media.track_files import holds_tracks
 from retracker.media.video import VideoInfo, count_frames, probe
 from retracker.results import TrackResult
 from retracker.study.results.deeplabcut_metadata import SCORER, Metadata, Pickles
-from retracker.study.results.identities import check_identities
+from retracker.study.results.slots import check_slots
 
 # Of every position that passes the cut-off. Its own likelihood would meet the review's thresholds as a second
 # cut-off, and 1 would mark it as a person's, whose jumps are never doubted.
@@ -79,9 +79,9 @@ class Analysis(NamedTuple):
             raise ValueError(self.damage)
         try:
             if self.sleap_video is None:
-                grid, identities = deeplabcut_predictions.read_predictions(self.file), Identities.STATED
+                grid, slots = deeplabcut_predictions.read_predictions(self.file), Slots.TRACKED
             else:
-                grid, identities = sleap_predictions.read_predictions(self.file, self.sleap_video)
+                grid, slots = sleap_predictions.read_predictions(self.file, self.sleap_video)
             info = probe(video) if video else None
             size = (info.height, info.width) if info else None
             self._check_size(size)
@@ -89,7 +89,7 @@ class Analysis(NamedTuple):
             with self._naming_file():
                 grid = self.metadata.in_video(grid, size, min_confidence)
                 tracks = _tracks_of(grid, num_frames, min_confidence, info, size or self._size)
-                check_identities(tracks, identities)
+                check_slots(tracks, slots)
             return tracks
         except ValueError as error:  # the browser app shows no paths of the server
             cause = str(error).replace(str(self.file), self.file.name)

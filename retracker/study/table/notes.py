@@ -21,6 +21,10 @@ from retracker.study.table.table_setups import PlacedSetup, TableSetups
 MAX_CAUSES = 3
 SHORTER = 0.99  # of a trial; cameras that are set to its length stop a few frames early
 OUTDATED = "The tracks of {names} are outdated. Press Continue in the app, or run retracker track again."
+EARLIER = (
+    "There are rows for earlier recordings, whose paths other videos have taken: {names}. If a video was "
+    "only cut or compressed, its animal counts twice. To take such a row out, move its result files away."
+)
 ON_PLACING = {
     Finding.MOVED: "The camera has moved in {}. The setup has followed it.",
     Finding.BOX_MOVED: "The box has moved in {}. The zones have followed it, and the scale has stayed.",
@@ -74,6 +78,10 @@ ON_DOUBTS = {
         "the animal vanishes at the border of a zone ({names}), and may be hidden in it. State in the setup "
         "which zones hide it (hides: true or false)."
     ),
+    Doubt.OVERLAP: (
+        "a zone ({names}) has only a part of one that hides the animal, which may be in that part or not. "
+        "Draw it around all of that zone or beside it, and set the arena if they reach over a wall."
+    ),
     Doubt.TRIAL: (
         "the animal is first or last seen at a zone that hides it, and may have been in there or absent. "
         "State in the setup when the trial begins and how long it lasts (trial)."
@@ -83,8 +91,8 @@ ON_DOUBTS = {
         "(num_animals)."
     ),
     Doubt.IDENTITY: (
-        "several animals were lost at once, and it is not clear which of them a new track continues. Join "
-        "those tracks in the program that made them."
+        "it is not clear which animal a new track belongs to. Join the tracks of each animal in the program "
+        "that made them."
     ),
 }
 
@@ -109,15 +117,7 @@ def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities
         sentences.append(f"In {{}}, the parts that stay still are taken as landmarks: {parts}.")
     if any(len(tracks) > 1 for tracks in agreed.reading.identities.tracks_of.values()):
         sentences.append(JOINED)
-    if isinstance(video, StudyVideo) and video.is_outdated:
-        sentences.append(OUTDATED)
-    if isinstance(video, StudyVideo) and video.is_foreign:
-        cut_off = MIN_CONFIDENCE if setup.min_confidence is None else setup.min_confidence
-        sentences.append(
-            f"The results of {{}} are another program's. A likelihood below {cut_off:g} counts as hidden."
-        )
-        if video.analysis and video.analysis.metadata.is_of_resized_copy(recording.tracks.size):
-            sentences.append(OF_COPY)
+    sentences += _on_result(video, recording) if isinstance(video, StudyVideo) else []
     duration_s = setup.trial and setup.trial.duration_s
     if duration_s and recording.times[-1] - recording.times[0] < SHORTER * duration_s:
         sentences.append(SHORT_TRIAL)
@@ -126,6 +126,18 @@ def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities
     is_jump = np.any([path.is_jump for path in agreed.reading.followed.values()], axis=0)
     jumps = np.compress(is_jump, recording.frames).tolist()
     return Oddities(sentences, jumps, recording.tracks.size, agreed.doubts, agreed.landmarks)
+
+
+def _on_result(video: StudyVideo, recording: Recording) -> list[str]:
+    sentences = [OUTDATED] * video.is_outdated + [EARLIER] * video.is_earlier
+    if video.analysis:
+        stated = recording.setup.min_confidence
+        cut_off = MIN_CONFIDENCE if stated is None else stated
+        sentences.append(
+            f"The results of {{}} are another program's. A likelihood below {cut_off:g} counts as hidden."
+        )
+        sentences += [OF_COPY] * video.analysis.metadata.is_of_resized_copy(recording.tracks.size)
+    return sentences
 
 
 def _on_zones(placed: PlacedSetup, recording: Recording) -> list[str]:

@@ -1,23 +1,24 @@
 """Measuring a video in each plausible way, and leaving out the numbers on which these do not agree.
 
-A reading is the setup with one more statement. It is computed only where the tracks raise that doubt.
+A reading is the setup with one more statement, or other zones for some gaps of one animal.
+It is computed only where the tracks raise that doubt.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import StrEnum, auto
-from math import isnan, nan
+from itertools import chain
+from math import inf, isnan, nan
 from typing import NamedTuple
 
-from retracker.study.setup.rules import Trial
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.bodies import Body, body_in
 from retracker.study.table.identities import Identities, identities_in
 from retracker.study.table.paths import MIN_DISTANCE_PX
 from retracker.study.table.recordings import Recording
-from retracker.study.table.rows import Row, summary_rows
-from retracker.study.table.stays import stays_of
+from retracker.study.table.rows import Row, summary_rows, zone_rows
+from retracker.study.table.stays import Gaps
 
 TOLERANCE = 0.05  # of a row's distance or duration
 
@@ -29,6 +30,7 @@ class Doubt(StrEnum):
     BODY_ENDS = auto()
     DARTS = auto()
     HIDES = auto()
+    OVERLAP = auto()  # whether a hidden animal is in a zone that has a part of its shelter
     TRIAL = auto()  # whether the animal was there before it is first seen, and after it is last seen
     NUM_ANIMALS = auto()
     IDENTITY = auto()  # which of several animals a track continues; only the tracks can settle it
@@ -40,6 +42,14 @@ class Reading(NamedTuple):
     recording: Recording
     identities: Identities
     followed: dict[str, AnimalPath]
+
+
+class _Other(NamedTuple):
+    """What another reading gives for the animals that it concerns."""
+
+    doubt: Doubt
+    concerned: list[str]  # points or zones
+    rows: dict[str, list[Row]]
 
 
 class Settled(NamedTuple):
@@ -62,13 +72,13 @@ def settled(recording: Recording, part: str | None, bin_s: float | None) -> Sett
     empty: set[tuple[str, int, str]] = set()
     doubts: dict[Doubt, list[str]] = {}
     jitter = MIN_DISTANCE_PX * recording.scale.unit_per_px
-    for doubt, concerned, other in _other_readings(reading, body, part):
-        others = _by_animal(other, bin_s)
-        owners = {track: animal for animal, tracks in other.identities.tracks_of.items() for track in tracks}
+    for doubt, concerned, others in chain(
+        _rows_of_other_paths(reading, body, part, bin_s), _rows_of_other_stays(reading, rows, bin_s)
+    ):
         cells = {
             (animal, n, heading)
-            for animal in rows.keys() & owners.keys()
-            for n, heading in _disagreeing(rows[animal], others.get(owners[animal], []), jitter)
+            for animal in rows.keys() & others.keys()
+            for n, heading in _disagreeing(rows[animal], others[animal], jitter)
         }
         if cells:
             empty |= cells
@@ -113,24 +123,40 @@ def _other_readings(
     if not identities.is_clear:
         doubt = Doubt.IDENTITY if setup.num_animals else Doubt.NUM_ANIMALS
         yield doubt, [], read(recording, identities_in(recording, is_bold=True))
-    yield from _readings_of_gaps(reading)
+        if not setup.num_animals:
+            fewest = replace(recording, setup=replace(setup, num_animals=identities.num_at_once))
+            yield doubt, [], read(recording, identities_in(fewest))
 
 
-def _readings_of_gaps(reading: Reading) -> Iterator[tuple[Doubt, list[str], Reading]]:
-    """These leave the paths as they are."""
-    recording = reading.recording
-    setup = recording.setup
-    stays = [stays_of(recording, path) for path in reading.followed.values()]
-    for name in sorted({name for own in stays for name in own.may_hide}):
-        zones = [replace(zone, hides=True) if zone.name == name else zone for zone in setup.zones]
-        yield (
-            Doubt.HIDES,
-            [name],
-            reading._replace(recording=replace(recording, setup=replace(setup, zones=zones))),
+def _rows_of_other_paths(
+    reading: Reading, body: Body, part: str | None, bin_s: float | None
+) -> Iterator[_Other]:
+    for doubt, concerned, other in _other_readings(reading, body, part):
+        rows, tracks_of = _by_animal(other, bin_s), other.identities.tracks_of
+        yield _Other(
+            doubt, concerned, {track: rows[animal] for animal in tracks_of for track in tracks_of[animal]}
         )
-    if any(own.has_open_end for own in stays):
-        throughout = replace(recording, setup=replace(setup, trial=Trial(start_s=0)))
-        yield Doubt.TRIAL, [], reading._replace(recording=throughout)
+
+
+def _rows_of_other_stays(
+    reading: Reading, rows: dict[str, list[Row]], bin_s: float | None
+) -> Iterator[_Other]:
+    """These leave the paths as they are, and change only some zones of one animal."""
+    recording = reading.recording
+    # A brief loss beside a zone is no visit, although as one it would change the latency.
+    min_s = TOLERANCE * min(recording.times[-1] - recording.times[0], bin_s or inf)
+    for animal, path in reading.followed.items():
+        gaps = Gaps(recording, path)
+        anywhere = gaps.if_anywhere(min_s)
+        readings = [(Doubt.HIDES, [name], stays) for name, stays in sorted(gaps.if_hiding(min_s).items())]
+        readings += [
+            (Doubt.OVERLAP, sorted(gaps.changed_by(anywhere)), anywhere),
+            (Doubt.TRIAL, [], gaps.if_present()),
+        ]
+        for doubt, concerned, stays in readings:
+            if from_zones := gaps.distances(stays):
+                changes = zip(rows[animal], zone_rows(recording, path, from_zones, bin_s), strict=True)
+                yield _Other(doubt, concerned, {animal: [row | cells for row, cells in changes]})
 
 
 def _by_animal(reading: Reading, bin_s: float | None) -> dict[str, list[Row]]:
@@ -152,7 +178,7 @@ def _disagreeing(rows: list[Row], others: list[Row], jitter: float) -> list[tupl
         for heading, tolerance in _tolerances(numbers, jitter).items():
             own, another = numbers[heading], float(other.get(heading, nan))
             if isnan(own):  # that a zone gets its time only from a gap is worth a note
-                is_same = isnan(another) or not heading.startswith("time_in_")
+                is_same = not (heading.startswith("time_in_") and another > 0)
             else:
                 is_same = abs(own - another) <= tolerance
             cells += [] if is_same else [(n, heading)]

@@ -16,7 +16,7 @@ from retracker.study.setup.setups import has_unit
 from retracker.study.table import paths
 from retracker.study.table.animal_paths import AnimalPath
 from retracker.study.table.recordings import Recording
-from retracker.study.table.stays import distances_from_zones
+from retracker.study.table.stays import Gaps
 
 POSITION_COLUMNS = "video folder frame time_s animal part x y unit confidence doubtful".split()
 VISIT_COLUMNS = (
@@ -30,9 +30,7 @@ Row = dict[str, Cell]
 
 def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: float | None) -> Iterator[Row]:
     """Yield a row for each animal, or for each animal and bin of time."""
-    elapsed = recording.times[:-1] - recording.times[0]
-    bins = (elapsed + paths.ROUNDING_S) // bin_s if bin_s else np.zeros(len(elapsed))
-    starts = np.flatnonzero(np.diff(bins, prepend=-1))
+    bins, starts = _bins(recording, bin_s)
     individuals = set(recording.tracks.individuals or ())
     companions = {name: path for name, path in followed.items() if name in individuals}
 
@@ -45,12 +43,37 @@ def summary_rows(recording: Recording, followed: dict[str, AnimalPath], bin_s: f
         is_measured = columns["measured_s"] > 0
         for heading, values in _rest_columns(recording, path, starts).items():
             columns[heading] = np.where(is_measured, values, np.nan)
-        columns |= _zone_columns(recording, path, starts, is_measured)
-        columns |= {heading: np.full(len(starts), np.nan) for heading in _unknown(recording, columns)}
+        from_zones = Gaps(recording, path).distances()
+        is_in_zone = [np.logical_or.reduceat(own == 0, starts) for own in from_zones.values()]
+        is_located = np.any([is_measured, *is_in_zone], axis=0)
+        for heading, values in _zone_columns(recording, path, from_zones, starts).items():
+            columns[heading] = np.where(is_located, values, np.nan)
         names: Row = {"video": recording.name, "folder": dirname(recording.name)}
         names |= {"animal": animal, "part": path.part}
-        for cells in zip(*(values.tolist() for values in columns.values()), strict=True):
-            yield names | dict(zip(columns, cells, strict=True))
+        yield from (names | cells for cells in _rows_of(recording, columns))
+
+
+def zone_rows(
+    recording: Recording,
+    path: AnimalPath,
+    from_zones: dict[str, Float[np.ndarray, " T"]],
+    bin_s: float | None,
+) -> list[Row]:
+    """Give only the cells of some zones, for an animal that is so far outside each."""
+    return _rows_of(recording, _zone_columns(recording, path, from_zones, _bins(recording, bin_s)[1]))
+
+
+def _bins(recording: Recording, bin_s: float | None) -> tuple[Float[np.ndarray, " T"], Int[np.ndarray, " B"]]:
+    """Find the bin of each frame, and the first frame of each bin."""
+    elapsed = recording.times[:-1] - recording.times[0]
+    bins = (elapsed + paths.ROUNDING_S) // bin_s if bin_s else np.zeros(len(elapsed))
+    return bins, np.flatnonzero(np.diff(bins, prepend=-1))
+
+
+def _rows_of(recording: Recording, columns: dict[str, Float[np.ndarray, " B"]]) -> list[Row]:
+    unknown = dict.fromkeys(columns.keys() & _unknown(recording, columns), nan)
+    rows = zip(*(values.tolist() for values in columns.values()), strict=True)
+    return [dict(zip(columns, cells, strict=True)) | unknown for cells in rows]
 
 
 def _unknown(recording: Recording, headings: Iterable[str]) -> list[str]:
@@ -116,14 +139,14 @@ def _rest_columns(
 
 
 def _zone_columns(
-    recording: Recording, path: AnimalPath, starts: Int[np.ndarray, " B"], is_measured: Bool[np.ndarray, " B"]
+    recording: Recording,
+    path: AnimalPath,
+    from_zones: dict[str, Float[np.ndarray, " T"]],
+    starts: Int[np.ndarray, " B"],
 ) -> dict[str, Float[np.ndarray, " B"]]:
     times, scale = recording.times, recording.scale
     columns = {}
-    from_zones = distances_from_zones(recording, path)
-    is_located = is_measured.copy()
-    for from_zone in from_zones.values():
-        is_located |= np.logical_or.reduceat(from_zone == 0, starts)
+    is_measured = np.logical_or.reduceat(np.isfinite(path.places), starts)
     for zone, from_zone in from_zones.items():
         is_inside = from_zone == 0
         is_entry = paths.entries(from_zone, path.min_distance)
@@ -137,7 +160,7 @@ def _zone_columns(
             np.where(is_measured, distance, np.nan),
         )
         for heading, own in zip(ZONE_COLUMNS, values, strict=True):
-            columns[heading.format(zone=zone, unit=scale.unit)] = np.where(is_located, own, np.nan)
+            columns[heading.format(zone=zone, unit=scale.unit)] = own
     return columns
 
 
@@ -150,7 +173,7 @@ def visit_lines(
     """
     times, scale, frames = recording.times, recording.scale, recording.frames
     for animal, path in followed.items() if recording.is_placed else ():
-        for zone, from_zone in distances_from_zones(recording, path).items():
+        for zone, from_zone in Gaps(recording, path).distances().items():
             names: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone]
             headings = (heading.format(zone=zone, unit=scale.unit) for heading in ZONE_COLUMNS)
             *lacks_visits, lacks_distance = (heading in unsettled.get(animal, ()) for heading in headings)

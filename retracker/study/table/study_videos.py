@@ -45,6 +45,7 @@ class StudyVideo(NamedTuple):
     setup: Setup = NO_SETUP  # that the record is linked to
     is_outdated: bool = False
     analysis: Analysis | None = None  # if another program has written its result
+    is_earlier: bool = False  # another video has taken its path
 
     @property
     def is_foreign(self) -> bool:
@@ -141,7 +142,9 @@ def earlier_videos(
         if were_removed(record, result):
             continue
         name = _earlier_name(result, by_place.get(result.video.place))
-        video = StudyVideo(name, result.path, result.path, _is_whole(result, record), "", record)
+        video = StudyVideo(
+            name, result.path, result.path, _is_whole(result, record), "", record, is_earlier=True
+        )
         if is_behind(record, edits_hash(record), result, ()):
             video = video._replace(result=None, failure=NEEDS_VIDEO)
         videos.append(video.with_setup(study.setups if study else {}))
