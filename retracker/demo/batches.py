@@ -11,7 +11,7 @@ from retracker.demo.batch_process import FAILED, BatchProcess
 from retracker.demo.workspace import Workspace
 from retracker.study.batch.states import State
 from retracker.study.errors import Conflict, UserError
-from retracker.study.project.adopting import adopt, lacks_points
+from retracker.study.project.adopting import adopt, has_other_keyframes, lacks_points
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.project.session import Session
 
@@ -36,7 +36,8 @@ class Batches:
     def track(self, sessions: Collection[Session], *, restores: bool = False) -> int:
         """Start tracking those videos that are not done, and return their number.
 
-        If it ``restores``, points that were removed get their tracks again. All do once none is left.
+        If it ``restores``, points that were removed get their tracks again, and a video is tracked anew if
+        labels that led its tracks were taken back. That always holds once all its points were removed.
         """
         workspace = self._workspace
         with self._lock:
@@ -50,9 +51,7 @@ class Batches:
             except OSError as error:
                 raise UserError(f"the folder of results cannot be written ({error.strerror})") from error
             self._results.scan()
-            for session in sessions:
-                self._restore_points(session, some_are_enough=restores)
-            due = [one for one in sessions if workspace.state_of(one) is not State.DONE]
+            due = [one for one in sessions if self._is_due(one, restores=restores)]
             keyframes = {one.video.path: workspace.work_done(one).keyframes for one in due}
             others = [one.video.path for one in workspace.sessions if one.video.path not in keyframes]
             args = self._results.arguments(detector_file)
@@ -92,15 +91,17 @@ class Batches:
     def _in_batch(self, session: Session) -> tuple[str, float] | None:
         return None if self._batch is None else self._batch.condition_of(session.video.path)
 
-    def _restore_points(self, session: Session, *, some_are_enough: bool) -> None:
+    def _is_due(self, session: Session, *, restores: bool) -> bool:
+        """Whether a video needs the batch, once it has taken all that its result offers."""
         workspace, result = self._workspace, self._results.of(session.video.path)
-        if result is None or not (some_are_enough or workspace.work_done(session).detected < 1):
-            return
-        if lacks_points(session, result):
+        if result is not None and session.is_used and (restores or not workspace.work_done(session).detected):
             with suppress(UserError), session.lock:  # the batch names a video that cannot be read
-                session.load()
-                restores = some_are_enough or not session.is_detected
-                adopt(session, result, workspace.scheme, workspace.renamed, restores=restores)
+                if lacks_points(session, result):
+                    session.load()
+                    adopt(session, result, workspace.scheme, workspace.renamed, restores=True)
+            if has_other_keyframes(result, workspace.work_done(session)):
+                return True
+        return workspace.state_of(session) is not State.DONE
 
     def _line(self, session: Session, in_batch: tuple[str, float] | None, deadline: float) -> dict[str, Any]:
         done, result = self._workspace.work_done(session), self._results.of(session.video.path)

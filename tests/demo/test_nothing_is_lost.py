@@ -14,7 +14,7 @@ from shutil import copytree
 
 import pytest
 from packed_points import unpacked
-from test_demo_study import start  # noqa: F401 -- a fixture
+from test_demo_study import command, start  # noqa: F401 -- a fixture
 
 import retracker
 from retracker import host
@@ -226,6 +226,30 @@ class Person:
             confidence = dict(zip(point["t"], point["confidence"], strict=True))
             for t, xy in (pair for own in said.right.values() for pair in own.items()):
                 assert (point["visible"].get(t), confidence[t] >= 0.9) == (xy, True), f"{part} in frame {t}"
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:Fewer than 5 labels")
+@pytest.mark.parametrize("way", ["Delete", "Clear"])
+def test_apply_leaves_no_trace_of_a_label_that_was_taken_back(start, files, tmp_path, monkeypatch, way):
+    monkeypatch.setattr("retracker.demo.batches.BatchProcess", BatchHere)
+    tracks = []
+    for labels in ([], [[5, 5]]):
+        person = Person(start, files, tmp_path / f"{len(labels)}", seed=0)
+        with person.stack:
+            for xy in labels:
+                person.app.label(0, 30, xy)
+            person.track("?continue")
+            if way == "Delete":
+                person.app.label(0, 30, None)
+            else:
+                person.app.ask(0, "DELETE", "/points")
+            person.restart()
+            person.track("")
+            assert person.app.apply() == 0
+        command(person.folder, person.folder / "tracks/detector.safetensors")
+        tracks.append(retracker.read_tracks(person.folder / "tracks/day_tracks.npz").tracks)
+    assert tracks[0].equal(tracks[1])
 
 
 ACTIONS = {

@@ -88,7 +88,8 @@ def identified(
         request = replace(request, uncorrected_run=run_facts(args, model, video, uncorrected, names).digest())
         if args.keyframes is not None:  # else they are a study's labels, which its review applies
             return request
-    return with_earlier_corrections(request, name)
+    # The app knows which labels still hold.
+    return request if args.given_keyframes is not None else with_earlier_corrections(request, name)
 
 
 def video_facts(out: Path, tracked_as: str, files: Sequence[Path]) -> list[str]:

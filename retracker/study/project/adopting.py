@@ -4,17 +4,21 @@ Labels, marks and answered intervals hold for any tracks. Exchanges belong to th
 """
 
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from unicodedata import normalize
 
 import numpy as np
+import torch
 
+from retracker.media.files import open_npz
+from retracker.media.track_files import are_among
 from retracker.results import TrackResult, read_tracks
 from retracker.study.errors import UserError, naming
 from retracker.study.project.detector import (
     columns_by_animal,
 )
+from retracker.study.project.listing import WorkDone
 from retracker.study.project.new_tracks import Run, entries_in_video, take
 from retracker.study.project.opened_tracks import check_video, open_tracks
 from retracker.study.project.points import (
@@ -90,6 +94,15 @@ def lacks_points(session: Session, result: Result) -> bool:
     return bool(result.contents.run) and num_points < result.contents.num_points
 
 
+def has_other_keyframes(result: Result, done: WorkDone) -> bool:
+    """Tell whether the detector was led through labels that the user has since moved or taken back."""
+    if result.contents.uncorrected_run and done.result == result.identity:
+        with suppress(OSError, ValueError, KeyError), open_npz(result.unreviewed, "tracks") as arrays:
+            labels = torch.tensor(done.keyframes).reshape(-1, 4)
+            return not all(are_among(torch.from_numpy(arrays["keyframes"][:, 1:]), labels[:, 1:]))
+    return False
+
+
 def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
     """Whether a result's file holds what the project and the detector's own tracks cannot give again."""
     if result.review is None or not (result.contents.run and result.is_recorded):
@@ -115,7 +128,7 @@ def _is_new(session: Session, result: Result) -> bool:
         record = session.stored
         is_expected = record is None or not record.was_opened or record.has_tracks
         return is_expected and session.is_stored and not any(one.has_track for one in session.points.values())
-    return not (_is_only_a_part(session, result) or _repeats_reviewed(session, result))
+    return not _is_only_a_part(session, result)
 
 
 def _is_only_a_part(session: Session, result: Result) -> bool:
@@ -126,14 +139,6 @@ def _is_only_a_part(session: Session, result: Result) -> bool:
         return False
     covers = contents.stride == 1 and work.span[0] in contents.frames and work.span[-1] in contents.frames
     return not (contents.is_finished and (covers or _ends_early(session, result)))
-
-
-def _repeats_reviewed(session: Session, result: Result) -> bool:
-    """Whether the same detector has tracked an edited video again, which keeps its review."""
-    if not result.repeats(session.result) or share_detected(session.work) < 1:
-        return False
-    points = session.detected_points()
-    return bool(session.work.exchanges) or any(one.anchors or one.occluded or one.wrong for one in points)
 
 
 def _lost_points(session: Session) -> list[Point]:
