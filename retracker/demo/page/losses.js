@@ -16,6 +16,8 @@ export function mayLoseKeyframes(points, t) {
   const tracked = points.filter((point) => point?.kind === "tracked" && point.hasTrack && point.anchored(t));
   const names = tracked.map((point) => point.title).join(", ");
   const isLast = tracked.every((point) => point.anchors.length === 1);
-  const loss = isLast ? `the only keyframe of ${names}, and its track` : `this keyframe of ${names}, and the track up to the keyframes around it`;
+  const loss = isLast
+    ? `the only keyframe of ${names}, and its track`
+    : `this keyframe of ${names}, and the track up to the keyframes around it`;
   return !tracked.length || confirm(`Remove ${loss}?`);
 }

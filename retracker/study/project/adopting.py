@@ -15,17 +15,11 @@ from retracker.media.files import open_npz
 from retracker.media.track_files import are_among
 from retracker.results import TrackResult, read_tracks
 from retracker.study.errors import UserError, naming
-from retracker.study.project.detector import (
-    columns_by_animal,
-)
+from retracker.study.project.detector import columns_by_animal
 from retracker.study.project.listing import WorkDone
 from retracker.study.project.new_tracks import Run, entries_in_video, take
 from retracker.study.project.opened_tracks import check_video, open_tracks
-from retracker.study.project.points import (
-    Kind,
-    Point,
-    point_names,
-)
+from retracker.study.project.points import Kind, Point, point_names
 from retracker.study.project.records import VideoRecord, edits_hash
 from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session

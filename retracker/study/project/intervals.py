@@ -63,11 +63,8 @@ class Answered:
                 holds[near] &= ~(track["visible"][near] & (track["confidence"][near] == np.float32(APPROVED)))
         holds[[t for t, _, _ in anchors]] = False
 
-        shown, kept, hidden = (
-            copied(track),
-            np.flatnonzero(is_kept & holds),
-            np.flatnonzero(is_hidden & holds),
-        )
+        shown = copied(track)
+        kept, hidden = np.flatnonzero(is_kept & holds), np.flatnonzero(is_hidden & holds)
         shown["tracks"][kept] = seen["tracks"][kept]
         shown["known"][kept] = shown["visible"][kept] = True
         shown["confidence"][kept] = APPROVED
