@@ -116,12 +116,12 @@ def go(page, t):
     wait(page, f'#stage[data-frame="{t}"]')
 
 
-def download(page, kind, folder):
+def download(page, kind, folder, name="street_tracks"):
     page.click("#step-export")
     with page.expect_download() as waiting:
         page.select_option("#kind", kind)
         page.click("#download")
-    assert waiting.value.suggested_filename == f"street_tracks.{kind}"
+    assert waiting.value.suggested_filename == f"{name}.{kind}"
     waiting.value.save_as(folder / f"tracks.{kind}")
     page.click("#step-track")
     return folder / f"tracks.{kind}"
@@ -474,7 +474,8 @@ def test_a_skeleton_that_is_drawn_comes_with_the_tracks(page, tmp_path):
     page.mouse.click(*on_screen(page, 40, 30))
     with page.expect_response("**/scheme"):
         page.click("#parts button:has-text('tail')")
-    assert read_tracks(download(page, "npz", tmp_path)).edges == (("nose", "tail"),)
+    labels_alone = download(page, "npz", tmp_path, "street_tracks_incomplete")
+    assert read_tracks(labels_alone).edges == (("nose", "tail"),)
 
 
 def test_the_lines_of_a_skeleton_are_counted_before_any_label_can_show_them(page):
