@@ -379,7 +379,8 @@ def test_clicked_points_are_tracked_beside_those_of_the_detector(undetected):
 def test_a_part_that_was_added_after_learning_does_not_fail_tracking(detected, client):
     client.put("/api/workspace/scheme", json={"parts": (*PARTS, "horn")})
     detected.ask("PUT", "/labels", t=3, answers={"horn": [40, 40]})
-    assert detected.track()["condition"] == "done"
+    assert "nothing to track" in detected.ask("POST", "/track", 409)["error"]
+    assert detected.wait()["condition"] == "done"
 
 
 def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(open_page, video, expected):
