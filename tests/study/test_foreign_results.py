@@ -136,9 +136,17 @@ def test_the_setups_cut_off_is_used_and_stated(folder, cut_off, missing_percent)
 
 def test_a_corner_that_is_labelled_as_a_body_part_is_a_landmark(folder):
     cells = walk()
-    cells[:, -1, :2] = 90, 60
+    cells[:, 0, :2] = 90, 60
     write(folder / TABLE, {"": cells})
     assert distances(folder) == [("mouse1.mp4", "", 58)] and "taken as landmarks" in notes(folder)
+
+
+def test_a_still_point_with_the_name_of_a_bodys_end_needs_a_statement(folder):
+    cells = walk()
+    cells[:, -1, :2] = 90, 60
+    write(folder / TABLE, {"": cells})
+    assert np.isnan(summarise(folder).rows[0]["distance_px"]) and "body_parts" in notes(folder)
+    assert distances(folder, Setup(body_parts=["antenna", "bäck"])) == [("mouse1.mp4", "", 58)]
 
 
 def test_a_likelihood_that_falls_above_the_cut_off_raises_no_doubt(folder):
