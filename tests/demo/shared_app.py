@@ -1,10 +1,7 @@
 """One server for all browser tests of a file, with a video for each test."""
 
-import socket
-import threading
-
 import pytest
-from test_demo_browser import wait
+from test_demo_browser import serving, wait
 
 from retracker.media.video import read_video, write_video
 
@@ -14,7 +11,7 @@ NUM_VIDEOS = 24
 @pytest.fixture(scope="module")
 def served(net, clip, tmp_path_factory):
     """The address of the server."""
-    uvicorn = pytest.importorskip("uvicorn")
+    pytest.importorskip("uvicorn")
     from retracker.demo.server import Demo  # noqa: PLC0415 -- needs the optional packages
 
     folder = tmp_path_factory.mktemp("study")
@@ -23,13 +20,8 @@ def served(net, clip, tmp_path_factory):
         write_video(folder / f"{n:02}.mp4", frames.roll(n, -1), fps=8)
     options = {"image_size": None, "max_upload_mb": 1, "write_example": None, "device": "cpu"}
     app = Demo(net=net, hosts=None, clip=None, saved=None, videos=folder, **options).app
-    server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
-        thread.start()
-        yield f"http://127.0.0.1:{listening.getsockname()[1]}/"
-        server.should_exit = True
-        thread.join(timeout=30)
+    with serving(app) as address:
+        yield address
 
 
 @pytest.fixture

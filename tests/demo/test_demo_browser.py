@@ -3,6 +3,7 @@
 import shutil
 import socket
 import threading
+from contextlib import contextmanager
 
 import numpy as np
 import pytest
@@ -34,17 +35,24 @@ def compiled(chromium, net, clip):  # noqa: ARG001 -- without a browser, nothing
     retracker.track(net, clip, [[0, 40, 40], [4, 40, 40]], names=["a", "a"], backward=True)
 
 
-@pytest.fixture
-def address(make_app):
-    """Where a real server listens, as long as the test runs."""
+@contextmanager
+def serving(app):
+    """Run a real server, and give its address."""
     uvicorn = pytest.importorskip("uvicorn")
-    server = uvicorn.Server(uvicorn.Config(make_app(frozenset({"127.0.0.1"})), log_level="warning"))
+    server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
     with socket.create_server(("127.0.0.1", 0)) as listening:
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
         thread.start()
         yield f"http://127.0.0.1:{listening.getsockname()[1]}/"
         server.should_exit = True
         thread.join(timeout=30)
+
+
+@pytest.fixture
+def address(make_app):
+    """Where a real server listens, as long as the test runs."""
+    with serving(make_app(frozenset({"127.0.0.1"}))) as own:
+        yield own
 
 
 @pytest.fixture
