@@ -145,9 +145,8 @@ def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
     table = {**NETWORK_OPERATORS, **TRACKER_OPERATORS}
     table[network.volume_embedding] = lru_cache(KEPT_EMBEDDINGS)(points.volume_embedding)
     fast.kernels = _usable(table)
-    fast.rows_are_independent = len(fast.kernels) == len(table) and not any(
-        map(_multiplies_in_torch, fast.modules())
-    )
+    has_all_kernels = len(fast.kernels) == len(table) and not any(map(_multiplies_in_torch, fast.modules()))
+    fast.rows_are_independent = net.independent_points and has_all_kernels
     fast.has_large_layers = _any_large_layer(net)
     return fast
 

@@ -41,6 +41,8 @@ class CoarseMatcher(nn.Module):
     that a transformer's tokens have.
     """
 
+    independent_points = True
+
     def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
         self,
         channels: int,

@@ -17,6 +17,8 @@ class Memory(nn.Module):
     period**m-th write, so that slots cover recent and long past ("balanced").
     """
 
+    independent_points = True
+
     def __init__(
         self,
         size: int,

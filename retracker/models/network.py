@@ -1,7 +1,7 @@
 """The network: tracking as repeated matching. ``Network.follow`` is its algorithm.
 
 Each frame is encoded once. Every point is then matched in the whole frame, and refined from local correlation
-and a memory of its own past. Points never see each other, and no frame sees the future.
+and a memory of its own past. With our parts points never see each other, and no frame sees the future.
 ``stages/pipeline.py`` puts further stages around the network, and decides what users see.
 """
 
@@ -264,6 +264,17 @@ class Network(nn.Module):
         check_parts(self)
         start_training(backbone)
 
+    @property
+    def independent_points(self) -> bool:
+        """Whether no point's result depends on other points: this class and all parts that see them say so.
+
+        If not, the tracker keeps the points of a video in one group.
+        """
+        parts = self.coarse, self.choice, self.refiner, self.memory
+        return states_independence(self) and all(
+            states_independence(x) and x.independent_points for x in parts
+        )
+
     def train(self, mode: bool = True) -> Network:
         """Switch the mode. The backbone's statistics stay frozen, whatever its own ``train`` does."""
         super().train(mode)
@@ -338,6 +349,8 @@ class Choice(nn.Module):
     In training ``random_share`` of all choices are random, and every start is moved by ``jitter_px``.
     """
 
+    independent_points = True
+
     def __init__(
         self, sure: float, far_cells: float, random_share: float, jitter_px: float, redetect: bool = False
     ) -> None:
@@ -390,6 +403,11 @@ class Choice(nn.Module):
         plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - config.dustbin_margin
         far = (xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
         return torch.where((lost & plausible & far)[..., None], xy, last.xy)
+
+
+def states_independence(part: nn.Module) -> bool:
+    """Whether a part sets ``independent_points`` itself. It is not inherited: a subclass may mix points."""
+    return "independent_points" in vars(part) or "independent_points" in vars(type(part))
 
 
 def takes_tokens(net: Network) -> bool:

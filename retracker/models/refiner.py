@@ -28,6 +28,8 @@ REACH = 16.0  # cells: displacements are clamped here before they are encoded
 class Refiner(nn.Module):
     """All levels, coarse to fine, each for its number of iterations."""
 
+    independent_points = True
+
     def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
         self,
         iterations: list[int],

@@ -32,6 +32,8 @@ LOGIT_GAIN = 10.0  # so that a few hundred steps suffice to weigh DINOv2 against
 class SemanticMatcher(CoarseMatcher):
     """A cell's logit falls with its shortfall: how far DINOv2's cosine there is below the frame's best."""
 
+    independent_points = True
+
     def add_layers(self) -> None:
         self.semantic_cells = nn.Parameter(torch.zeros(2, NUM_LOOKS, 1))  # of the shortfall, and its square
         self.semantic_dustbin = head(2 * NUM_LOOKS, 1)
@@ -83,6 +85,8 @@ class SemanticMatcher(CoarseMatcher):
 
 class SemanticRefiner(Refiner):
     """DINOv2's similarity around the start enters the first token, and that at the result its certainty."""
+
+    independent_points = True
 
     def add_layers(self) -> None:
         self.semantic_token = head(NUM_FEATURES, self.dim)

@@ -28,6 +28,7 @@ class ReTracker(Network):
     """What ``retracker.load`` returns and ``pipeline.py`` runs. Its ``forward`` is the network's alone."""
 
     config: dict[str, Any]  # what rebuilds a net that was loaded from a file
+    independent_points = Network.independent_points  # a subclass has to say it again
     rows_are_independent = False  # whether the CPU backend computes each point by itself
     _tracking = TrackingConfig()
 
