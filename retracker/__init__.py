@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
     from retracker.stages.config import TrackingConfig
+    from retracker.stages.positions import FrameStages
     from retracker.study.setup.rules import Rest, Trial
     from retracker.study.setup.setup_files import read_setup, save_setup
     from retracker.study.setup.setups import Setup
@@ -49,6 +50,7 @@ __all__ = [
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
     "Dense",
+    "FrameStages",
     "Grid",
     "Label",
     "Labels",
@@ -94,6 +96,7 @@ _HOMES = MappingProxyType(
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
         "Detector": "retracker.detection.detector",
+        "FrameStages": "retracker.stages.positions",
         "Grid": "retracker.tracking.queries",
         "Label": "retracker.media.labels.records",
         "Labels": "retracker.media.labels.queries",

@@ -269,6 +269,7 @@ class FramePrediction(TensorStruct):
     cells: Float[Tensor, "B N classes"]  # coarse class logits over the grid, row by row, the dustbin last
     grid: CellGrid  # which cells those classes are
     coarse: Estimate
+    start: Float[Tensor, "B N 2"] | None = None  # px; where refinement began
     refined: tuple[Estimate, ...]  # one per iteration, coarse level first
     levels: tuple[int, ...]  # the level of each entry of ``refined``
     anchor_cells: Float[Tensor, "B A classes"] | None = None

@@ -86,6 +86,7 @@ class Network(nn.Module):
             cells=cells,
             grid=grid,
             coarse=match,
+            start=start.xy,
             refined=refined,
             levels=self.refiner.level_of_iteration,
             **self.refiner.dense(token, features.levels[-1]),

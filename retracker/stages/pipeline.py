@@ -5,12 +5,18 @@ switched off hands on what it is given. Positions are pixels of the working size
 All stages run on the network's device; ``selection.py`` is how they avoid waiting for a GPU.
 """
 
+from collections.abc import Callable
+from dataclasses import replace
+
+import torch
+
 from retracker.legacy import dots
 from retracker.stages.config import TrackingConfig
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion import step as motion
 from retracker.stages.patches import step as patches
 from retracker.stages.patches.state import PatchState
+from retracker.stages.positions import Stages
 from retracker.stages.redetection import step as redetection
 from retracker.stages.small_objects import step as small_objects
 from retracker.stages.state import GroupState
@@ -23,9 +29,14 @@ from retracker.types import Tracks, TrackState
 
 
 def step(
-    net: ReTracker, frame: EncodedFrame, state: GroupState, births: Births, config: TrackingConfig
+    net: ReTracker,
+    frame: EncodedFrame,
+    state: GroupState,
+    births: Births,
+    config: TrackingConfig,
+    on_stages: Callable[[Stages], object] | None = None,
 ) -> tuple[Tracks, GroupState]:
-    """Find the points in a new frame. No point depends on another, and none on a later frame."""
+    """Find the points in a new frame. None depends on a later frame, and only the network may mix points."""
     # 1. Motion prior: lost points are looked for where the surface they lie on has moved.
     prior = motion.predict(state.layers, frame.flow, config.motion)
     search = motion.move_lost_points(state.network, prior, config.motion)
@@ -36,6 +47,7 @@ def step(
     # 4. Re-detection: lost points start again from their best match anywhere, and a gate decides.
     returns = redetection.admit(net, frame, state.returns, births, config)
     chosen, outcome = redetection.search_lost(net, frame, state, returns, first, config)
+    tell(on_stages, first, chosen)
     prediction, network, aligned, templates = chosen
     is_new = births.born if outcome is None else births.born | outcome.is_back  # its past says nothing
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
@@ -70,16 +82,8 @@ def step(
 
     # 10. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
     tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)
-    return tracks, GroupState(
-        network=turned,
-        patches=templates,
-        layers=layers,
-        verifier=history,
-        turns=turns,
-        spots=small,
-        dots=markers,
-        returns=returns,
-    )
+    state = GroupState(network=turned, patches=templates, layers=layers, verifier=history, turns=turns)
+    return tracks, replace(state, spots=small, dots=markers, returns=returns)
 
 
 def locate(
@@ -101,3 +105,24 @@ def locate(
     templates = patches.admit(templates, frame.grey_levels, births, config.patches)
     aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
     return redetection.Hypothesis(prediction, network, aligned, templates)
+
+
+def tell(
+    on_stages: Callable[[Stages], object] | None,
+    first: redetection.Hypothesis,
+    chosen: redetection.Hypothesis,
+) -> None:
+    """Give a hook the positions that the stages have returned before re-detection, and after it."""
+    if on_stages is None:
+        return
+    prediction = first.prediction
+    assert prediction.start is not None
+    stages = Stages(
+        coarse=prediction.coarse.xy[0],
+        start=prediction.start[0],
+        refined=prediction.xy[0],
+        aligned=first.aligned.xy,
+        redetected=chosen.aligned.xy,
+        cell_size=torch.full_like(first.aligned.xy, prediction.grid.stride),
+    )
+    on_stages(stages)

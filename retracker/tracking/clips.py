@@ -2,8 +2,9 @@
 
 import math
 from bisect import bisect
-from collections.abc import Sequence
-from dataclasses import fields
+from collections.abc import Callable, Sequence
+from dataclasses import fields, replace
+from functools import partial
 from operator import itemgetter
 
 import torch
@@ -14,6 +15,7 @@ from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
 from retracker.stages.frame import EncodedFrame
+from retracker.stages.positions import FrameStages
 from retracker.stages.visibility.step import hide_behind_cuts, not_tracked
 from retracker.tracking.fusion import Candidates, fuse
 from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
@@ -23,6 +25,7 @@ from retracker.types import FrameTracks, Queries, Tracks
 # The tracks of several frames share one block of memory: at most so many frames, and so many positions.
 BLOCK_FRAMES = 128
 BLOCK_POSITIONS = 2**20
+StageHook = Callable[[int, FrameStages], object]  # it is given a frame's number, and its stages
 
 
 class ClipTracker:
@@ -57,9 +60,12 @@ class ClipTracker:
         if len(born):
             self._id[born] = self._tracker.add_queries(self._queries.xy[born])
             self._column_of_id[self._id[born]] = self._column[born]
-        self._keep(t, self._tracker.step(frame))
+        self._keep(t, self._find(t, frame))
         if t in self._ends:
             self._tracker.remove_queries(self._id[self._ends[t]])
+
+    def _find(self, t: int, frame: Frame | EncodedFrame) -> FrameTracks:  # noqa: ARG002
+        return self._tracker.step(frame)
 
     def _keep(self, t: int, tracks: FrameTracks) -> None:
         block, row = divmod(t, self._block_frames)
@@ -104,7 +110,8 @@ class KeyframeTracker(ClipTracker):
     """Tracks the runs of keyframes, and makes one track of those of each point.
 
     With ``backward``, points are also tracked before their first keyframe. No two points are visible within
-    ``min_distance`` pixels; if ``names`` are given, that holds for the points that have one.
+    ``min_distance`` pixels; if ``names`` are given, that holds for the points that have one. ``on_stages`` is
+    given a row for each run in a frame, with its point as the id.
     """
 
     def __init__(
@@ -115,7 +122,9 @@ class KeyframeTracker(ClipTracker):
         backward: bool,
         min_distance: float | int | None = None,
         names: Sequence[str] | None = None,
+        on_stages: StageHook | None = None,
     ) -> None:
+        self._on_stages = on_stages
         self.keyframes = keyframes
         self.config = tracker.config
         self._earliest = keyframes.earliest()
@@ -137,6 +146,16 @@ class KeyframeTracker(ClipTracker):
         super().step(t, frame)
         born = self.born_in(t)
         self._newest[self.runs.point[born]] = self.runs.column[born]
+
+    def _find(self, t: int, frame: Frame | EncodedFrame) -> FrameTracks:
+        if self._on_stages is None:
+            return super()._find(t, frame)
+        return self._tracker.step(frame, partial(self._tell, self._on_stages, t))
+
+    def _tell(self, on_stages: StageHook, t: int, stages: FrameStages) -> None:
+        of_lanes = self._fused.nonzero()[:, 0].repeat_interleave(LANES)
+        point_of_column = torch.cat([torch.arange(len(self._fused)), of_lanes])
+        on_stages(t, replace(stages, ids=point_of_column[self._column_of_id[stages.ids]]))
 
     def preview(self, t: int) -> Tracks:
         """The points (N) in the frame that was just tracked, each from its newest run."""

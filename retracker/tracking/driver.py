@@ -19,7 +19,7 @@ from torch import Tensor
 from retracker.media.sources import Frame, FrameSource
 from retracker.results import TrackResult
 from retracker.stages.frame import EncodedFrame
-from retracker.tracking.clips import KeyframeTracker
+from retracker.tracking.clips import KeyframeTracker, StageHook
 from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
 from retracker.tracking.jumps import JumpTracker
@@ -92,13 +92,15 @@ class Driver:
         min_distance: float | int | None = None,
         names: Sequence[str] | None = None,
         rematch: bool = False,
+        on_stages: StageHook | None = None,
     ) -> Steps[TrackResult]:
         """Track points through their keyframes; with ``backward``, also before their first ones.
 
         With the ``passes`` of ``plan_passes``, points are tracked in chunks, and spare threads encode the
-        next frames; no other torch code should run between two steps then. ``min_distance`` and ``names`` are
-        those of ``KeyframeTracker``. With ``rematch``, all points are given in frame 0, and are matched again
-        after a jump, by ``JumpTracker``. Raises ValueError for a keyframe after the video's end.
+        next frames; no other torch code should run between two steps then. ``min_distance``, ``names`` and
+        ``on_stages`` are those of ``KeyframeTracker``. With ``rematch``, all points are given in frame 0,
+        and are matched again after a jump, by ``JumpTracker``.
+        Raises ValueError for a keyframe after the video's end.
         """
         ahead = passes is not None and self.source.repeatable
         if passes is None:
@@ -112,7 +114,12 @@ class Driver:
             points = JumpTracker(self.tracker, keyframes)
         else:
             points = KeyframeTracker(
-                self.tracker, keyframes, backward=backward, min_distance=min_distance, names=names
+                self.tracker,
+                keyframes,
+                backward=backward,
+                min_distance=min_distance,
+                names=names,
+                on_stages=on_stages,
             )
         return self.lead(points, passes, ahead=ahead)
 

@@ -1,7 +1,8 @@
 """Groups of points: which point has which slot of the pipeline's tensors."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from math import ceil
 
 import torch
@@ -13,6 +14,7 @@ from retracker.cpu.threads import spare_threads
 from retracker.stages import pipeline
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion.flow import GridFlow
+from retracker.stages.positions import FrameStages, Stages
 from retracker.stages.selection import SLOT_STEP
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
@@ -86,19 +88,25 @@ class PointGroup:
         """Append free slots until there are so many."""
         self.ids += [None] * (size - len(self.ids))
 
-    def step(self, net: ReTracker, frame: EncodedFrame) -> FrameTracks:
+    def step(
+        self, net: ReTracker, frame: EncodedFrame, on_stages: Callable[[FrameStages], object] | None = None
+    ) -> FrameTracks:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
         num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if rows_are_independent(net) else len(self.ids)
         queries, flow = to_device(self._queries, frame.flow, frame.features.levels[0].map.device)
         births = births_of(queries, num_slots)
         frame = replace(frame, flow=flow)
-        tracks, self.state = pipeline.step(net, frame, self.state.resized(num_slots), births, net.tracking)
+        seen: list[Stages] = []
+        step = pipeline.step if on_stages is None else partial(pipeline.step, on_stages=seen.append)
+        tracks, self.state = step(net, frame, self.state.resized(num_slots), births, net.tracking)
         self._queries = self._queries[:0]
 
         slots = torch.tensor(taken)
-        tracks = to_host(tracks).map(lambda x: x[slots])
-        return FrameTracks(**vars(tracks), ids=torch.tensor([self.ids[slot] for slot in taken]))
+        ids = torch.tensor([self.ids[slot] for slot in taken])
+        if on_stages is not None:
+            on_stages(FrameStages(**vars(seen[0].map(lambda x: x.float().cpu()[slots])), ids=ids))
+        return FrameTracks(**vars(to_host(tracks).map(lambda x: x[slots])), ids=ids)
 
 
 def births_of(queries: Float[Tensor, "n 3"], num_slots: int) -> Births:

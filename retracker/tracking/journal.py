@@ -9,7 +9,7 @@ import json
 import shutil
 import warnings
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from time import monotonic
 from typing import Any, Protocol, runtime_checkable
@@ -21,6 +21,7 @@ from torch import Tensor
 
 from retracker.media.files import open_npz, replacing
 from retracker.stages.frame import EncodedFrame
+from retracker.stages.positions import FrameStages
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.snapshot import tensor_bytes
 from retracker.types import FrameTracks
@@ -190,13 +191,17 @@ class RecordedTracker(OnlineTracker):
             super().remove_queries(ids)
         self._count_call()
 
-    def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
+    def step(
+        self,
+        frame: Tensor | np.ndarray | EncodedFrame,
+        on_stages: Callable[[FrameStages], object] | None = None,
+    ) -> FrameTracks:
         if self.num_recorded:
             tracks = FrameTracks(**next(self._answers))
             self.num_recorded -= 1
             self._born.clear()
         else:
-            tracks = super().step(frame)
+            tracks = super().step(frame, on_stages)
             if self._journal is not None:
                 self._journal.append(self._name, vars(tracks))
         self._num_steps += 1

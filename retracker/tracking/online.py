@@ -1,7 +1,7 @@
 """Tracking points frame by frame, as a stream arrives."""
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, cached_property
 from typing import Any
@@ -19,6 +19,7 @@ from retracker.media.sources import Frame, rgb
 from retracker.stages.config import Overrides, TrackingConfig
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.motion.flow import GridFlow
+from retracker.stages.positions import FrameStages, Stages
 from retracker.stages.tracker import ReTracker, silenced_stages
 from retracker.stages.visibility.step import not_tracked
 from retracker.tracking.carrying import TokenCarrier
@@ -160,9 +161,14 @@ class OnlineTracker:
         return rgb(frame).clone() if self.dino_every > 1 else self._encode(rgb(frame), previous=None)
 
     @usual_defaults()
-    def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
+    def step(
+        self,
+        frame: Tensor | np.ndarray | EncodedFrame,
+        on_stages: Callable[[FrameStages], object] | None = None,
+    ) -> FrameTracks:
         """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.
 
+        ``on_stages`` is called once, with where each stage has put the points. It changes no track.
         Raises ValueError if the frame's size is not that of the first, or a query lies outside it.
         """
         frame = frame if isinstance(frame, EncodedFrame) else rgb(frame)
@@ -178,7 +184,10 @@ class OnlineTracker:
         self._size = size
         flow = self._carry_tokens(frame) if self.dino_every > 1 else None
         if not len(queries) and not self._groups:
-            return FrameTracks(**vars(not_tracked(queries)), ids=torch.zeros(0, dtype=torch.long))
+            ids = torch.zeros(0, dtype=torch.long)
+            if on_stages is not None:
+                on_stages(FrameStages(**vars(Stages.unknown(0)), ids=ids))
+            return FrameTracks(**vars(not_tracked(queries)), ids=ids)
 
         if isinstance(frame, EncodedFrame):
             encoded = frame
@@ -186,8 +195,11 @@ class OnlineTracker:
             encoded = replace(self._encode(frame, None, self._carrier.tokens(self.net)), flow=flow)
         else:
             encoded = self._encode(frame, self._previous)
+        seen: list[FrameStages] = []  # of each group
         with inference(self.net):
-            tracks = self._advance(encoded, queries)
+            tracks = self._advance(encoded, queries, None if on_stages is None else seen.append)
+        if on_stages is not None:
+            on_stages(in_frame_pixels(by_id(seen), encoded))
         return tracks.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
     def _carry_tokens(self, frame: Frame | EncodedFrame) -> GridFlow | None:
@@ -207,7 +219,12 @@ class OnlineTracker:
         with inference(self.net):
             return encode_frame(self.net, frame, working_size, finest, self.config, previous, tokens)
 
-    def _advance(self, frame: EncodedFrame, queries: Float[Tensor, "n 2"]) -> FrameTracks:
+    def _advance(
+        self,
+        frame: EncodedFrame,
+        queries: Float[Tensor, "n 2"],
+        on_stages: Callable[[FrameStages], object] | None,
+    ) -> FrameTracks:
         """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""
         config = self.config
         frame = with_flow(frame, self._previous, config.flow)
@@ -219,9 +236,7 @@ class OnlineTracker:
             self._admit(list(self._born), rescale(queries, frame.size, frame.net_size), frame)
 
         net = self.net.with_tracking(config)
-        first, *others = map_groups(net, lambda group: group.step(net, frame), self._groups)
-        order = torch.cat([part.ids for part in (first, *others)]).argsort()
-        tracks = first.map(lambda *parts: torch.cat(parts)[order], *others)
+        tracks = by_id(map_groups(net, lambda group: group.step(net, frame, on_stages), self._groups))
 
         xy = rescale(tracks.tracks, frame.net_size, frame.size)
         xy[len(xy) - len(queries) :] = queries  # the latest ids; to the bit, whatever resizing rounds
@@ -298,6 +313,17 @@ class OnlineTracker:
     def __getstate__(self) -> dict[str, Any]:
         """A copy builds its own backend, whose kernels cannot be pickled."""
         return {name: value for name, value in vars(self).items() if name != "net"}
+
+
+def by_id[Points: (FrameTracks, FrameStages)](groups: Sequence[Points]) -> Points:
+    """The points of all groups in one record, in the order of their ids."""
+    order = torch.cat([group.ids for group in groups]).argsort()
+    return groups[0].map(lambda *parts: torch.cat(parts)[order], *groups[1:])
+
+
+def in_frame_pixels(stages: FrameStages, frame: EncodedFrame) -> FrameStages:
+    """From pixels of the working size to those of the frame as given."""
+    return stages.map(lambda x: rescale(x, frame.net_size, frame.size) if x.is_floating_point() else x)
 
 
 def chosen_dino_every(model: ReTracker, config: TrackingConfig) -> int:

@@ -22,7 +22,7 @@ from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
 from retracker.stages.dino.step import between_dino_keyframes
-from retracker.tracking.clips import ClipTracker
+from retracker.tracking.clips import ClipTracker, StageHook
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes, keyframes_of, plan_correction
@@ -62,7 +62,7 @@ class Finder(ABC):
 
 
 @usual_defaults()
-def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and who is told (3)
+def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and who is told (4)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
     queries: Tensor | np.ndarray | Sequence | Layout | Labels | Finder,
@@ -82,6 +82,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     min_distance: float | int | None = None,
     group_size: int | None = None,
     individuals: Sequence[str] | None = None,
+    on_stages: StageHook | None = None,
 ) -> TrackResult:
     """Track points through a video.
 
@@ -117,6 +118,9 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
             given there. Tracks then depend on the other named points.
         group_size: How many points go through the network at once, as in ``OnlineTracker``.
         individuals: The animal of each query. Queries of different animals are never one point.
+        on_stages: A function ``(t, stages)`` that is called for each frame of each pass. Its ``FrameStages``
+            say where each stage has put the points. A point has one row for each keyframe that it is
+            tracked from. It changes no track.
 
     Raises:
         ValueError: For a network that tracks no points, an unknown setting, an undecodable video, a query
@@ -127,11 +131,18 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     tracker = OnlineTracker(model, *settings, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
     if isinstance(queries, Finder):
+        if on_stages is not None:
+            raise ValueError("on_stages: a detector finds its points without the tracker's stages")
         with _reporting(progress, source.declared()) as report:
             result = queries.find(model, source, report, stop, visible_threshold)
         return _with_warning(queries, result, source)
     keyframes, about = _points_of(queries, source, names, individuals)
-    options = {"backward": backward, "min_distance": min_distance, "names": about.points or ()}
+    options = {
+        "backward": backward,
+        "min_distance": min_distance,
+        "names": about.points or (),
+        "on_stages": on_stages,
+    }
     result = _track_keyframes(Driver(tracker, source, stop), keyframes, options, points_per_chunk, progress)
     return about.given_to(result)
 

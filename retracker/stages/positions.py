@@ -1,0 +1,33 @@
+"""Where each stage has put the points: what the hook ``on_stages`` is given."""
+
+from dataclasses import dataclass, fields
+
+import torch
+from jaxtyping import Float, Int
+from torch import Tensor
+
+from retracker.types import TensorStruct
+
+
+@dataclass(frozen=True, kw_only=True)
+class Stages(TensorStruct):
+    """Positions (x, y) after each stage, in the order of the pipeline. The last stages give the tracks."""
+
+    coarse: Float[Tensor, "*T N 2"]  # the coarse matcher's best match in the whole frame
+    start: Float[Tensor, "*T N 2"]  # chosen for refinement: a match, or where the point was expected
+    refined: Float[Tensor, "*T N 2"]  # the network's answer
+    aligned: Float[Tensor, "*T N 2"]  # after patch alignment
+    redetected: Float[Tensor, "*T N 2"]  # after re-detection: ``aligned``, unless a second start was accepted
+    cell_size: Float[Tensor, "*T N 2"]  # width and height of the coarse matcher's cells
+
+    @staticmethod
+    def unknown(*shape: int) -> Stages:
+        """NaN for every stage, as of points that are not tracked."""
+        return Stages(**{field.name: torch.full((*shape, 2), torch.nan) for field in fields(Stages)})
+
+
+@dataclass(frozen=True, kw_only=True)
+class FrameStages(Stages):
+    """The stages (N) of the points that were tracked in one frame: on the CPU, and in that frame's pixels."""
+
+    ids: Int[Tensor, " N"]  # as in the answer of ``OnlineTracker.step``; in ``track``, the result's columns
