@@ -114,6 +114,14 @@ class ReTracker(Network):
                 setattr(net, name, MethodType(method.__func__, net))
         return net
 
+    def uncompiled(self) -> ReTracker:
+        """This network for a short trial, whose size would take minutes to compile. It shares the weights."""
+        net = copy(self)
+        for name in ("encode", "follow"):
+            vars(net).pop(name, None)
+        net.compiled = False
+        return net
+
 
 def missing_stages(net: ReTracker) -> list[str]:
     """The stages that every training gives a net, and for which these weights have none."""

@@ -8,7 +8,6 @@ import hashlib
 import reprlib
 import zlib
 from collections.abc import Callable, Iterator, Mapping
-from copy import copy
 from dataclasses import fields, replace
 from itertools import pairwise
 from typing import Any
@@ -190,9 +189,7 @@ def num_grey_levels(snapshot: Mapping[str, Any], model: ReTracker) -> int:
 def blank_state(net: ReTracker, config: TrackingConfig, num_levels: int) -> GroupState:
     """The state after two black frames with every stage switched on: what a state looks like."""
     config = config.override({name: True for name in SETTINGS if name.endswith(".enabled")})
-    net = copy(getattr(net, "_orig_mod", net).with_tracking(config))
-    for name in ("encode", "follow"):
-        vars(net).pop(name, None)  # their compiled forms, which would take minutes for this size
+    net = net.with_tracking(config).uncompiled()
     size = (SHORTEST_PX, SHORTEST_PX)
     black = torch.zeros(3, *size, dtype=torch.uint8)
     group = PointGroup(SLOT_STEP)
