@@ -22,7 +22,7 @@ precision: fp32 # or bf16. With fp32, weights with `fast_cpu` track in 16-bit in
 threads: 1 # CPU threads per process. More threads change rounding, hence results: use more processes instead (torchrun)
 image_size: null # working size: frames are resized to about N x N px; null: the model's own, less for small videos
 points_at_once: null # bounds memory: more points are tracked in several passes; null: all at once
-group_size: null # points that go through the network at once; null: on a GPU all that fit into its memory
+group_size: null # points that go through the network at once; null: the tracker chooses, and all if they interact
 visible_threshold: null # minimum probability for a visible point (videos); null: the checkpoint's
 tracking: {} # overrides of retracker/stages/*/settings.py, such as tracking.verifier.enabled=false
 match_threshold: null # minimum probability of a match (image pairs); null: the checkpoint's
@@ -38,7 +38,8 @@ independence:
   videos: 8 # number of videos
   points: 4 # points per video
 worst: 3 # number of worst items that are drawn with their ground truth
-save_predictions: false # also write every prediction as .npz
+diagnose: false # also give each visible position of a video the stage that lost it: a table, plots and videos
+save_predictions: false # also write every prediction as .npz, with its labels
 overwrite: false # evaluate again where results exist
 
 seed: 0 # of ckpt=untrained

@@ -32,8 +32,10 @@ from omegaconf import DictConfig, ListConfig
 from rich.console import Console
 
 from retracker.benchmarks import report
+from retracker.benchmarks.code_versions import versions, versions_of_targets
+from retracker.benchmarks.diagnosis import write_diagnosis
 from retracker.benchmarks.gaps import GAPS, NO_GAP, GapBenchmark
-from retracker.benchmarks.methods import choices, methods_of, versions
+from retracker.benchmarks.methods import choices, methods_of
 from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, find_files
 from retracker.benchmarks.runner import Evaluation, slug
@@ -61,6 +63,7 @@ TYPES: Mapping[str, tuple[type | UnionType, str]] = MappingProxyType(
         "worst": (int, "a whole number"),
         "quick": (bool, "true or false"),
         "check_independence": (bool, "true or false"),
+        "diagnose": (bool, "true or false"),
         "save_predictions": (bool, "true or false"),
         "overwrite": (bool, "true or false"),
         "outputs": (str, "a folder"),
@@ -191,7 +194,7 @@ def prepare(cfg: DictConfig) -> Evaluation:
         "files": file_identities(cfg.data_root, settings["needs"]) if "needs" in settings else [],
         "threads": cfg.threads,
         "contestants": {method.name: method.settings for method in methods},
-        "versions": versions(),
+        "versions": versions() | versions_of_targets(settings),
     }
     # The folder's name does not depend on the baselines, so that more can be added later.
     name = Path(cfg.ckpt).stem if "ckpt" in methods[-1].settings else methods[-1].name
@@ -203,6 +206,7 @@ def prepare(cfg: DictConfig) -> Evaluation:
         points_alone=dict.fromkeys(checked, cfg.independence.points),
         keep_predictions=cfg.save_predictions,
         identity=identity,
+        diagnose=cfg.diagnose,
     )
 
 
@@ -241,14 +245,21 @@ def write_results(evaluation: Evaluation, results: report.Results, worst: int) -
     """Print the table, write results.json, table.md, curves.png and timing.json, and draw the worst items."""
     benchmark, directory = evaluation.benchmark, evaluation.directory
     terminal().print(report.table_of(benchmark, results))  # first: it is seen even if nothing can be written
+    markdown = report.markdown_of(benchmark, results)
+    if evaluation.diagnose:
+        table, causes = report.causes_table_of(results[-1])
+        terminal().print(table)
+        markdown += "\n" + causes
     speeds = {result.name: {"per_second": result.per_second} for result in results}
     write_text(directory / "results.json", json.dumps(evaluation.as_json(results), indent=1) + "\n")
-    write_text(directory / "table.md", report.markdown_of(benchmark, results))
+    write_text(directory / "table.md", markdown)
     write_text(directory / "timing.json", json.dumps(speeds) + "\n")
     if benchmark.curves:
         report.write_benchmark_curves(benchmark, results, directory / "curves.png")
     say(str(directory / "results.json"))
     for path in evaluation.draw_worst(results[-1], worst) if worst else ():
+        say(str(path))
+    for path in write_diagnosis(evaluation, results[-1].diagnoses) if evaluation.diagnose else ():
         say(str(path))
 
 
@@ -301,7 +312,7 @@ def configs_of_all(overrides: Sequence[str], common: DictConfig) -> tuple[dict[s
         if cfg.baselines:  # those of its kind, or else the default ones
             cfg.baselines = [baseline for baseline in cfg.baselines if baseline in known[kind]] or None
         if kind == "matcher":  # these are for videos
-            cfg.rotations, cfg.check_independence = [0], False
+            cfg.rotations, cfg.check_independence, cfg.diagnose = [0], False, False
         configs[name] = cfg
     return configs, absent
 

@@ -363,7 +363,7 @@ def rotated(tracker: Tracker, quarter_turns: Sequence[int]) -> Tracker:
         xy = turn_points(queries[:, 1:], size_of(video), turn)
         answer = as_tracked(tracker(shown, torch.cat([queries[:, :1], xy], dim=-1)))
         tracks = turn_points(answer.tracks, size_of(shown), -turn)
-        return Tracked(tracks=tracks, visible=answer.visible, confidence=answer.confidence)
+        return replace(answer, tracks=tracks)
 
     def track(video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
         best = track_turned(video, queries, turns[0])

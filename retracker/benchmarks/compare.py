@@ -4,13 +4,14 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count, takewhile
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from retracker.benchmarks.causes import Cause, Counts, num_positions
 from retracker.benchmarks.pose import error_key
 from retracker.benchmarks.protocol import Column, Scores
 from retracker.benchmarks.runner import strict_json
@@ -58,6 +59,7 @@ class Run:
     method: str
     items: Mapping[str, Scores]
     means: Scores
+    causes: Mapping[str, Counts] = field(default_factory=dict)  # by item; none without a diagnosis
 
 
 def read_run(path: Path, method: str | None) -> Run:
@@ -79,7 +81,9 @@ def read_run(path: Path, method: str | None) -> Run:
         return {metric: math.nan if value is None else float(value) for metric, value in scores.items()}
 
     items = {name: as_floats(scores) for name, scores in methods[method]["items"].items()}
-    return Run(path, content, method, items, as_floats(methods[method]["means"]["all"]))
+    diagnoses = methods[method].get("diagnosis", {}).get("items", {})
+    causes = {name: diagnosis["positions"] for name, diagnosis in diagnoses.items()}
+    return Run(path, content, method, items, as_floats(methods[method]["means"]["all"]), causes)
 
 
 def check_comparable(a: Run, b: Run, *, force: bool = False) -> None:
@@ -151,6 +155,28 @@ def compare(a: Run, b: Run, column: Column, samples: int, seed: int) -> dict[str
         "changed_in": shown_name,
         "changed": [{"item": name, **strict_json({"a": in_a, "b": in_b})} for name, in_a, in_b in changed],
     }
+
+
+def compare_causes(a: Run, b: Run, samples: int, seed: int) -> dict[str, dict[str, Any]]:
+    """Each cause's share of the positions in the videos that both runs have diagnosed, and its change."""
+    names = [name for name in a.causes if name in b.causes]
+    totals = [sum(num_positions(run.causes[name]) for name in names) for run in (a, b)]
+    if not all(totals):
+        return {}
+    changes = {}
+    for cause in Cause:
+        in_a, in_b = np.zeros((2, len(names)), ITEM)
+        for table, run, total in zip(
+            (in_a, in_b), (a, b), totals, strict=True
+        ):  # so that their mean is the share
+            table["value"] = [len(names) * run.causes[name][cause.key] / total for name in names]
+        difference = paired_bootstrap(in_a, in_b, samples, seed)
+        changes[cause.key] = {
+            "a": float(score_of(in_a)),
+            "b": float(score_of(in_b)),
+            "difference": difference,
+        }
+    return changes
 
 
 def item_scores(items: Sequence[Scores], metric: str, means: Scores) -> tuple[str, np.ndarray]:

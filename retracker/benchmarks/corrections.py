@@ -1,16 +1,25 @@
 """When points are put on their labels: whenever someone who watches would, or at regular frames."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass, fields, replace
 
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Stream
+from retracker.benchmarks.protocol import Staged, Stream
 from retracker.metrics.labelled import outcomes
-from retracker.types import FrameTracks, Tracks
+from retracker.stages.positions import Stages
+from retracker.types import FrameTracks, Reason, Tracks
 
 PATIENCE = 3  # labelled frames in a row in which a point is not right, before it is corrected
+
+
+@dataclass(frozen=True, kw_only=True)
+class StagedFrame(FrameTracks):
+    """A stream's answer, with where ReTracker's stages had put the points."""
+
+    stages: Stages
 
 
 def track_and_correct(
@@ -19,9 +28,11 @@ def track_and_correct(
     labels: Float[Tensor, "T N 2"],
     visible: Bool[Tensor, "T N"],
     tolerance: float,
+    other: Stream | None = None,
 ) -> tuple[Tracks, Bool[Tensor, "T N"]]:
     """Track every point twice in one pass, from its first visible label on: left alone, and corrected.
 
+    The corrected points go through the ``other`` stream, if there is one.
     Returns the tracks that were left alone, and the frames in which the others were corrected.
     """
     first = visible.int().argmax(0)
@@ -29,9 +40,8 @@ def track_and_correct(
     watched = alone.clone()
     misses = torch.zeros_like(first)
     corrected = torch.zeros_like(visible)
-    tracks = Tracks(
-        tracks=labels.clone(), visible=torch.zeros_like(visible), confidence=torch.zeros(visible.shape)
-    )
+    tracks = Staged(tracks=labels.clone(), visible=torch.zeros_like(visible))
+    correcting = stream if other is None else other
 
     for t, frame in enumerate(frames):
         # A label may lie just outside the frame, where no point can be clicked.
@@ -39,17 +49,16 @@ def track_and_correct(
         born = first == t
         corrected[t] = visible[t] & (misses >= PATIENCE)
         misses[corrected[t]] = 0
-        stream.remove_queries(watched[corrected[t]])
+        correcting.remove_queries(watched[corrected[t]])
         alone[born] = stream.add_queries(clicks[born])
-        watched[born | corrected[t]] = stream.add_queries(clicks[born | corrected[t]])
+        watched[born | corrected[t]] = correcting.add_queries(clicks[born | corrected[t]])
         answer = stream.step(frame)
+        with_corrections = answer if other is None else other.step(frame)
 
         alive = first <= t
-        left_alone = rows_of(answer, alone[alive])
-        for field in ("tracks", "visible", "confidence"):
-            getattr(tracks, field)[t, alive] = getattr(left_alone, field)
+        tracks = filled(tracks, t, alive, rows_of(answer, alone[alive]))
         counted = visible[t] & (first < t)
-        right = outcomes(rows_of(answer, watched[counted]), labels[t, counted], tolerance).right
+        right = outcomes(rows_of(with_corrections, watched[counted]), labels[t, counted], tolerance).right
         misses[counted] = torch.where(right, 0, misses[counted] + 1)
     return tracks, corrected
 
@@ -79,15 +88,26 @@ def track_from_latest(
 ) -> Tracks:
     """Track every point from its latest keyframe: what a tracker can do that knows nothing of keyframes."""
     ids = torch.full((given.shape[1],), -1)
-    tracks = Tracks(
-        tracks=clicks.clone(), visible=torch.zeros_like(given), confidence=torch.zeros(given.shape)
-    )
+    tracks = Staged(tracks=clicks.clone(), visible=torch.zeros_like(given))
     for t, frame in enumerate(frames):
         stream.remove_queries(ids[given[t] & (ids >= 0)])
         ids[given[t]] = stream.add_queries(clicks[t, given[t]])
-        answer = rows_of(stream.step(frame), ids[ids >= 0])
-        for field in ("tracks", "visible", "confidence"):
-            getattr(tracks, field)[t, ids >= 0] = getattr(answer, field)
+        tracks = filled(tracks, t, ids >= 0, rows_of(stream.step(frame), ids[ids >= 0]))
+    return tracks
+
+
+def filled(tracks: Staged, t: int, points: Bool[Tensor, " N"], answer: FrameTracks) -> Staged:
+    """Write the answer for some points into frame ``t``. The tracks gain the optional fields that it has."""
+    shape = tracks.visible.shape
+    if tracks.reason is None and answer.reason is not None:
+        tracks = replace(tracks, reason=torch.full(shape, Reason.NOT_TRACKED, dtype=torch.uint8))
+    for field in fields(Tracks):
+        if (values := getattr(answer, field.name)) is not None:
+            getattr(tracks, field.name)[t, points] = values
+    if isinstance(answer, StagedFrame):
+        stages = tracks.stages or Stages.unknown(*shape)
+        stages.put(t, points, answer.stages)
+        tracks = replace(tracks, stages=stages)
     return tracks
 
 

@@ -6,7 +6,6 @@ frames. Only these are scored.
 
 import hashlib
 import json
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Any
@@ -27,13 +26,13 @@ from retracker.benchmarks.tracking import (
     UNIT,
     LongVideoBenchmark,
     TrackBenchmark,
+    outcomes_of,
     score_returns,
 )
 from retracker.benchmarks.tracks_folder import TracksFolderBenchmark
-from retracker.benchmarks.watched import RIGHT, RULES, WRONG, Frames, LabelledVideo
+from retracker.benchmarks.watched import RIGHT, RULES, WRONG, LabelledVideo, read_frames
 from retracker.media.image import as_video
-from retracker.metrics.labelled import outcomes
-from retracker.metrics.tracks import TAPVID_NAMES, at_metric_size, is_known, scores_where_known, share
+from retracker.metrics.tracks import TAPVID_NAMES, is_known, scores_where_known, share
 from retracker.types import SURE_PIXELS, Queries, VideoSample
 
 NO_GAP = "none"
@@ -111,8 +110,12 @@ class GapBenchmark(LongVideoBenchmark):
             num_videos = len(self) // self.variants
             variant, video = divmod(index, num_videos)
             other = self.source.read(variant * num_videos + (video - 1) % num_videos)
-            return absent(clip, _read_frames(other, _kept_frames(other)[LAST]))
+            return absent(clip, read_frames(other, _kept_frames(other)[LAST]))
         return clip
+
+    def scored_positions(self, item: VideoSample) -> Bool[Tensor, "T N"]:
+        assert isinstance(item, GapClip)
+        return super().scored_positions(_labelled_from(item, NUM_FIRST + NUM_GREY))
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         """Shares in [0, 1]; NaN if the last frames have nothing to score."""
@@ -122,12 +125,7 @@ class GapBenchmark(LongVideoBenchmark):
         if self.gap == "absent":
             return {WRONG.metric: _share(answer.visible, scored.labelled), OA.metric: tapvid["OA"]}
 
-        if item.tolerance is None:
-            scaled = replace(answer, tracks=at_metric_size(answer.tracks, item.video))
-            outcome = outcomes(scaled, at_metric_size(item.tracks, item.video), SURE_PIXELS)
-        else:
-            outcome = outcomes(answer, item.tracks, item.tolerance)
-        counted = scored.visible & is_known(scored)
+        outcome, counted = outcomes_of(item, answer), self.scored_positions(item)
         return {
             RIGHT.metric: _share(outcome.right, counted),
             WRONG.metric: _share(outcome.wrong, counted),
@@ -151,7 +149,7 @@ def covered(sample: VideoSample, *, strided: bool = False) -> GapClip:
         return torch.cat([values[:NUM_FIRST], gap, values[LAST]])
 
     return GapClip(
-        video=with_gap(_read_frames(sample, frames), GREY),
+        video=with_gap(read_frames(sample, frames), GREY),
         queries=Queries(xy=labels["tracks"][first, torch.arange(len(first))], frame=first),
         tracks=with_gap(labels["tracks"], 0),
         visible=with_gap(labels["visible"], fill=False),
@@ -197,11 +195,6 @@ def _kept_frames(sample: VideoSample) -> list[int]:
             f"got {len(span)}"
         )
     return [*span[:NUM_FIRST], *span[LAST]]
-
-
-def _read_frames(sample: VideoSample, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
-    video: Tensor | Frames = sample.video
-    return video.source.read(frames) if isinstance(video, Frames) else video[list(frames)]
 
 
 def _labelled_from(clip: GapClip, start: int) -> GapClip:

@@ -1,19 +1,17 @@
 """The methods of an evaluation: ReTracker's net as a tracker or matcher, and what configs/ describes."""
 
-import hashlib
 import importlib
 import json
-import platform
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, cast
 
 import cv2
+import numpy as np
 import torch
 import torch.nn.functional as F
 from hydra.errors import InstantiationException
@@ -25,10 +23,23 @@ from torch import Tensor, nn
 from retracker import checkpoint
 from retracker.benchmarks import protocol
 from retracker.benchmarks.baselines import rotated
+from retracker.benchmarks.code_versions import code_digest, versions_of_targets
+from retracker.benchmarks.corrections import StagedFrame
 from retracker.benchmarks.peer_nets import UNTRAINED, device_of
 from retracker.benchmarks.pose import DEGREES, PoseBenchmark
-from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
-from retracker.benchmarks.runner import SEED
+from retracker.benchmarks.protocol import (
+    Benchmark,
+    Matched,
+    NamedMethod,
+    Scores,
+    Staged,
+    Tracked,
+    Tracker,
+    as_tracked,
+    points_interact,
+)
+from retracker.benchmarks.runner import ALL, SEED
+from retracker.benchmarks.tracking import TrackBenchmark
 from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
@@ -36,17 +47,20 @@ from retracker.matching.matcher import grid_points, match, places_of
 from retracker.media.files import file_digest
 from retracker.media.sources import FrameSource
 from retracker.models.descriptor import boost
+from retracker.stages.frame import EncodedFrame
+from retracker.stages.positions import FrameStages, Stages
+from retracker.stages.tracker import ReTracker
 from retracker.targets import with_current_targets
 from retracker.tracking.checks import check_tracker
+from retracker.tracking.independence import check_independence
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
-from retracker.types import LocalFeatures
+from retracker.types import FrameTracks, LocalFeatures
 
 PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
-NOT_RECORDED = ("_partial_", "device", "cache_dir", "group_size")  # they change no more than rounding
+NOT_RECORDED = ("_partial_", "device", "cache_dir", "group_size")  # with independent points, only rounding
 REAL, EMBEDDED = "yfcc1500", "synthetic_pose"  # benchmarks that ``auto`` chooses from
 KEPT = 64  # pairs kept in memory, so that they are not rendered again at each validation
-LIBRARIES = ("retracker", "torch", "numpy", "opencv-python-headless", "pillow", "timm", "kornia", "poselib")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,6 +100,11 @@ class NetMethod:
         check_tracker(net, self.ckpt)
         return net
 
+    @property
+    def independent_points(self) -> bool:
+        """Whether the net says that no point depends on another."""
+        return bool(self.net().independent_points)
+
     def autocast(self) -> AbstractContextManager:
         """The context in which the net runs."""
         kind = device_of(self.device).type
@@ -118,6 +137,7 @@ class RetrackerTracker(NetMethod):
     visible_threshold: float | int | None  # None: the checkpoint's
     tracking: Mapping[str, Any] | None = None  # overrides of the checkpoint's TrackingConfig
     group_size: int | None = None  # points that go through the network at once; None: the tracker chooses
+    with_stages: bool = False  # answers also say where each stage has put the points
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -137,6 +157,7 @@ class RetrackerTracker(NetMethod):
         min_distance: float | None,
     ) -> Tracked:
         """One track for each name; without names, for each query."""
+        seen: list[tuple[int, FrameStages]] = []
         with self.autocast():
             found = track(
                 self.net(),
@@ -150,15 +171,31 @@ class RetrackerTracker(NetMethod):
                 names=names,
                 min_distance=min_distance,
                 group_size=self.group_size,
+                on_stages=(lambda *call: seen.append(call)) if self.with_stages else None,
             )
-        return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
+        if not self.with_stages:
+            return as_tracked(found)
+        stages = Stages.unknown(*found.visible.shape)
+        for t, of_frame in seen:
+            stages.put(t, of_frame.ids, of_frame)
+        return Staged(**vars(as_tracked(found)), stages=stages)
 
     @contextmanager
     def online(self) -> Iterator[OnlineTracker]:
         """The same frame by frame; nothing is hidden behind cuts then."""
         options: dict[str, Any] = {"subpixel": self.subpixel, "visible_threshold": self.visible_threshold}
+        kind = StagedStream if self.with_stages else OnlineTracker
         with self.autocast():
-            yield OnlineTracker(self.net(), self.image_size, self.group_size, config=self.tracking, **options)
+            yield kind(self.net(), self.image_size, self.group_size, config=self.tracking, **options)
+
+
+class StagedStream(OnlineTracker):
+    """A tracker whose answers also say where each stage has put the points."""
+
+    def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:  # type: ignore[override]
+        seen: list[FrameStages] = []
+        tracks = super().step(frame, seen.append)
+        return StagedFrame(**vars(tracks), stages=seen[0])
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -217,6 +254,10 @@ def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
     """The baselines, then the method that is evaluated. Raises ValueError for an unknown baseline."""
     kind = benchmark.kind
     chosen, turns = load_method(cfg[kind]), list(cfg.rotations)
+    if isinstance(chosen.method, NetMethod):
+        check_independence(cast(ReTracker, chosen.method.net()))
+    if cfg.diagnose:
+        chosen = diagnosed(chosen, benchmark, is_rotated=turns != [0])
     if turns != [0]:
         if kind != "tracker":
             raise ValueError(f"rotations: {benchmark.name} has pairs of images, and only videos are rotated")
@@ -235,6 +276,22 @@ def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
     return [*(baseline for baseline in baselines if baseline.name != chosen.name), chosen]
 
 
+def diagnosed(chosen: NamedMethod, benchmark: Benchmark, *, is_rotated: bool) -> NamedMethod:
+    """The method with its stages in its answers. Raises ValueError unless each track has one set of them."""
+    if not isinstance(benchmark, TrackBenchmark):
+        raise ValueError(f"diagnose: {benchmark.name} has pairs of images, and only tracks are diagnosed")
+    if benchmark.protocol.get("gap") == "absent":
+        raise ValueError("diagnose: gives causes to visible positions, and with gap=absent there are none")
+    if not isinstance(chosen.method, RetrackerTracker):
+        raise ValueError(f"diagnose: reads the stages of ReTracker, which {chosen.name} does not have")
+    if is_rotated or benchmark.has_keyframes:
+        raise ValueError(
+            "diagnose: cannot be combined with rotations, benchmark.keyframe_every or benchmark.review, "
+            "which make one track of several"
+        )
+    return replace(chosen, method=replace(chosen.method, with_stages=True))
+
+
 def choices(group: str) -> list[str]:
     """The names in a group of configs/, such as tracker."""
     return sorted(path.stem for path in (config_dir() / group).glob("*.yaml"))
@@ -246,7 +303,20 @@ def load_method(node: DictConfig) -> NamedMethod:
     method, settings = instantiate(config, _convert_="all"), config["method"]
     if settings.get("ckpt", UNTRAINED) != UNTRAINED:  # a checkpoint carries its own
         settings = {k: v for k, v in settings.items() if k not in ("model", "pretrained", "seed")}
-    return replace(method, settings=_portable(settings))
+    recorded = _portable(settings)
+    if code := versions_of_targets([settings, *_stored_configs(method.method)]):
+        recorded["code"] = code
+    if points_interact(method.method):
+        recorded["group_size"] = settings.get("group_size") or ALL
+    return replace(method, settings=recorded)
+
+
+def _stored_configs(method: object) -> Iterator[object]:
+    """The configurations in a method's files of weights."""
+    if isinstance(method, NetMethod) and method.ckpt != UNTRAINED:
+        yield method.net().config
+    if isinstance(booster := getattr(method, "booster", None), LoadedBooster):
+        yield booster.net.config
 
 
 def _portable(value: Any) -> Any:
@@ -263,23 +333,6 @@ def _portable(value: Any) -> Any:
         return value
     digest = code_digest(path) if path.is_dir() else file_digest(path)
     return f"{path.name}, sha256 {digest[:16]}"
-
-
-def code_digest(folder: Path) -> str:
-    """A digest of all source files below a folder."""
-    digest = hashlib.sha256()
-    for path in sorted(folder.rglob("*.py")):
-        digest.update(path.relative_to(folder).as_posix().encode() + b"\0" + path.read_bytes() + b"\0")
-    return digest.hexdigest()[:16]
-
-
-def versions() -> dict[str, str]:
-    """What numbers depend on beside their data: ReTracker's code, Python, and the libraries."""
-    found = {"code": code_digest(Path(__file__).parents[1]), "python": platform.python_version()}
-    for name in LIBRARIES:
-        with suppress(PackageNotFoundError):
-            found[name] = version(name)
-    return found
 
 
 class PoseScores:

@@ -16,11 +16,23 @@ from torch import Tensor
 
 from retracker.data.storage import Storage
 from retracker.media.sources import FrameSource
+from retracker.stages.positions import Stages
 from retracker.types import FrameTracks, TensorStruct, Tracks
 
 Scores = Mapping[str, float]  # by metric; NaN where a metric is undefined
 Tracked = Tracks  # a tracker's answer for one video, T N
 ANSWER = ("tracks", "visible", "confidence")  # the fields of an answer
+
+
+@dataclass(frozen=True, kw_only=True)
+class Staged(Tracked):
+    """An answer that may also say where ReTracker's stages had put the points."""
+
+    stages: Stages | None = None
+
+
+def stages_in(answer: object) -> Stages | None:
+    return answer.stages if isinstance(answer, Staged) else None
 
 
 def as_tracked(answer: object) -> Tracked:
@@ -32,7 +44,11 @@ def as_tracked(answer: object) -> Tracked:
         )
     # Copy arrays: torch refuses reversed views, such as yx[..., ::-1].
     given |= {name: value.copy() for name, value in given.items() if isinstance(value, np.ndarray)}
-    return Tracked(**{name: torch.as_tensor(value).detach().cpu() for name, value in given.items()})
+    if isinstance(answer, Tracks) and answer.reason is not None:
+        given["reason"] = answer.reason
+    tensors = {name: torch.as_tensor(value).detach().cpu() for name, value in given.items()}
+    stages = stages_in(answer)
+    return Tracked(**tensors) if stages is None else Staged(**tensors, stages=stages)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,6 +94,11 @@ class OnlineMethod(Protocol):
     """A tracker that can also be given one frame at a time."""
 
     def online(self) -> AbstractContextManager[Stream]: ...
+
+
+def points_interact(method: object) -> bool:
+    """Whether a tracker says that the track of a point depends on the other points."""
+    return not getattr(method, "independent_points", True)
 
 
 @runtime_checkable

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from retracker.benchmarks.causes import num_positions, percentages, pooled, worst_videos
 from retracker.benchmarks.protocol import Benchmark, Column, Scores
 from retracker.benchmarks.runner import ALL, MethodResult
 from retracker.stages.config import flatten
@@ -124,6 +125,24 @@ def overview_of(runs: Sequence[tuple[Benchmark, Results]]) -> tuple[Table, str]:
     return table, _document("all benchmarks", "", lines, notes)
 
 
+def causes_table_of(result: MethodResult) -> tuple[Table, str]:
+    """What became of the visible positions of a diagnosed method, for the terminal and as markdown."""
+    counts, worst = pooled(result.diagnoses.values())["positions"], worst_videos(result.diagnoses)
+    title = f"{result.name}: what became of {num_positions(counts):,} positions that are labelled visible"
+    headings = ["cause", "positions", "%", "worst video"]
+    rows = [
+        [cause.words, f"{counts[cause.key]:,}", "–" if math.isnan(x) else f"{x:.1f}", worst.get(cause, "")]
+        for cause, x in percentages(counts).items()
+    ]
+    notes = ["each position counts alike, so longer videos weigh more than in the table above"]
+    table = _terminal_table(title, "", notes)
+    for heading in headings:
+        table.add_column(heading, justify="right" if heading in ("positions", "%") else "left")
+    for row in rows:
+        table.add_row(*map(Text, row))
+    return table, _document(title, "", [headings, ["---", "---:", "---:", "---"], *rows], notes)
+
+
 def write_benchmark_curves(benchmark: Benchmark, results: Results, path: Path) -> Path:
     """The benchmark's curves with a line for each method, as a PNG."""
     panels = []
@@ -189,11 +208,17 @@ def _measured(benchmark: Benchmark, results: Results, group: str) -> list[Row]:
     percent, rows = {column.metric for column in benchmark.columns if column.percent}, []
     for result in results:
         kind = "evaluated" if result is results[-1] else "baseline"
-        name = result.name + (DEPENDENT if result.independence and not result.independence["passed"] else "")
+        name = result.name + DEPENDENT * _is_dependent(result)
         values = {metric: 100 * x if metric in percent else x for metric, x in result.means[group].items()}
         speed = _three_digits(result.per_second) if result.per_second and group == ALL else ""
         rows.append(Row(kind, name + remark, values, speed, "here"))
     return rows
+
+
+def _is_dependent(result: MethodResult) -> bool:
+    """Whether the method says that its points interact and was given several, or has failed the check."""
+    has_failed = result.independence is not None and not result.independence["passed"]
+    return has_failed or result.settings.get("group_size", 1) != 1
 
 
 def _item_rows(benchmark: Benchmark, results: Results) -> Iterator[Row]:
@@ -268,6 +293,8 @@ def _notes(benchmark: Benchmark, results: Results) -> Iterator[str]:
     headings = {column.metric: column.heading for column in _shown_columns(benchmark, results)}
     gaps: dict[tuple[str, ...], dict[str, list[str]]] = {}  # by items without a value: metrics, methods
     for result in results:
+        if "group_size" in result.settings:
+            yield _group_note(benchmark, result)
         if check := result.independence:
             points, videos = _count(check["points_of_each"], "point"), _count(check["videos"], "video")
             px, name = check["largest_px_at_256"], result.name
@@ -286,6 +313,16 @@ def _notes(benchmark: Benchmark, results: Results) -> Iterator[str]:
             f"{UNITS[benchmark.kind][0]}s, which are left out of the mean "
             f"({', '.join(missing[:3])}{', ...' if len(missing) > 3 else ''})"
         )
+
+
+def _group_note(benchmark: Benchmark, result: MethodResult) -> str:
+    """How many interacting points were tracked together."""
+    size, at_once = result.settings["group_size"], result.settings.get("points_at_once")
+    group = (
+        f"all points of a {UNITS[benchmark.kind][0]} form one group" if size == ALL else f"group size {size}"
+    )
+    group += "" if at_once is None else f", in passes of at most {_count(at_once, 'point')}"
+    return f"{DEPENDENT * _is_dependent(result)} {result.name}: its points interact; {group}".lstrip()
 
 
 def _title(benchmark: Benchmark, results: Results) -> str:

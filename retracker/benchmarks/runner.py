@@ -6,6 +6,7 @@ The folder of an evaluation holds:
     .lock                           held while a run writes here
     items/<method>/00042.json       the record of one item
     predictions/<method>/....npz    answers, if they are to be kept
+    diagnosis/                      plots and videos of the causes of errors
     timing/rank0.jsonl              the only part that differs between two equal runs
 """
 
@@ -17,7 +18,7 @@ import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -26,6 +27,7 @@ import cv2
 import numpy as np
 import torch
 
+from retracker.benchmarks.causes import Diagnosis, causes_of, diagnose, pooled
 from retracker.benchmarks.protocol import Benchmark, NamedMethod, Scores
 from retracker.benchmarks.tracking import TrackBenchmark
 from retracker.host import locked
@@ -48,6 +50,7 @@ class MethodResult:
     means: Mapping[str, Scores]  # by group; ALL is last
     independence: Mapping[str, Any] | None  # as in results.json; None: not checked
     per_second: float | None  # frames or pairs; None: not timed
+    diagnoses: Mapping[str, Diagnosis] = field(default_factory=dict)  # by item; none unless it is diagnosed
 
     @property
     def undefined(self) -> dict[str, list[str]]:
@@ -68,6 +71,7 @@ class Evaluation:
     points_alone: Mapping[int, int]  # by index, where independence is checked: points to track one by one
     keep_predictions: bool
     identity: Mapping[str, Any]  # everything that the scores depend on: the content of run.json
+    diagnose: bool = False  # the last method's answers have their stages, and its errors are given causes
 
     @contextmanager
     def claim(self, *, overwrite: bool) -> Iterator[None]:
@@ -85,7 +89,7 @@ class Evaluation:
                 raise ValueError(f"{directory}: another run is writing here; wait for its end") from None
             path, wanted = directory / "run.json", json.loads(json.dumps(self.identity))
             if overwrite:
-                for name in ("items", "predictions", "timing", "worst"):
+                for name in ("items", "predictions", "timing", "worst", "diagnosis"):
                     shutil.rmtree(directory / name, ignore_errors=True)
             elif path.exists():
                 there = _read_json(path) or {}
@@ -118,18 +122,23 @@ class Evaluation:
     def _evaluate(self, method: NamedMethod, index: int, item: Any, rank: int) -> None:
         """Write an item's prediction, then its record, then how long the answer took."""
         benchmark, alone, start = self.benchmark, self.points_alone.get(index, 0), time.perf_counter()
-        answer = self._answer(method, item)
+        answer = self.answer(method, item)
         seconds = time.perf_counter() - start
         seed_all()
         scores, moved = benchmark.score(item, answer), 0.0
         if alone:
-            track = partial(self._answer, method)
+            track = partial(self.answer, method)
             moved = cast(TrackBenchmark, benchmark).independence_error(track, item, answer, alone)
-        record_file, prediction_file = self._files(method, index)
-        if self.keep_predictions:
-            write_npz(prediction_file, **benchmark.arrays(item, answer))
         name, size = benchmark.items[index], len(item.video) if benchmark.kind == "tracker" else 1
         record = {"item": name, "scores": scores, "independence_error": moved, "points_alone": alone}
+        explained = {}
+        if self._is_diagnosed(method):
+            causes = causes_of(item, answer, cast(TrackBenchmark, benchmark).scored_positions(item))
+            record["diagnosis"] = diagnose(item, answer, causes)
+            explained["cause"] = causes.numpy()
+        record_file, prediction_file = self._files(method, index)
+        if self.keep_predictions or prediction_file.exists():  # it must hold what its record does
+            write_npz(prediction_file, **benchmark.arrays(item, answer), **explained)
         write_text(record_file, json.dumps(record, indent=1) + "\n")
         (self.directory / "timing").mkdir(exist_ok=True)
         with (self.directory / "timing" / f"rank{rank}.jsonl").open("a") as file:
@@ -138,6 +147,7 @@ class Evaluation:
     def result(self, method: NamedMethod) -> MethodResult:
         """What all processes found for a method. Raises FileNotFoundError if a record is missing."""
         benchmark, groups, scores, errors = self.benchmark, {}, {}, []
+        diagnoses = {}
         for index in self.indices:
             record = self._record(method, index)
             if record is None:
@@ -147,6 +157,8 @@ class Evaluation:
                 )
             groups[record["item"]] = benchmark.groups[index] if benchmark.groups else ALL
             scores[record["item"]] = record["scores"]
+            if self._is_diagnosed(method):
+                diagnoses[record["item"]] = record["diagnosis"]
             errors += [record["independence_error"]] if index in self.points_alone else []
         names = [name for name in dict.fromkeys(groups.values()) if name != ALL]
         means = {
@@ -161,6 +173,7 @@ class Evaluation:
             means=means,
             independence=self._independence(max(errors)) if errors else None,
             per_second=self._per_second(method),
+            diagnoses=diagnoses,
         )
 
     def _independence(self, largest_px: float) -> dict[str, Any]:
@@ -195,6 +208,7 @@ class Evaluation:
                     "undefined": result.undefined,
                     "independence": result.independence,
                     "items": {item: strict_json(scores) for item, scores in result.scores.items()},
+                    **_diagnosis_json(result.diagnoses),
                 }
                 for result in results
             },
@@ -209,10 +223,11 @@ class Evaluation:
         folder.mkdir()
         for place, index in enumerate(worst[:count], start=1):
             item, path = benchmark.read(index), folder / f"{place:02d}_{slug(benchmark.items[index])}"
-            benchmark.picture(item, self._answer(self.methods[-1], item), path)
+            benchmark.picture(item, self.answer(self.methods[-1], item), path)
             yield from sorted(folder.glob(f"{place:02d}_*"))  # a benchmark may draw more than one
 
-    def _answer(self, method: NamedMethod, item: Any) -> Any:
+    def answer(self, method: NamedMethod, item: Any) -> Any:
+        """A method's answer for an item, the same each time."""
         seed_all()
         return self.benchmark.run_method(method.method, item)
 
@@ -222,9 +237,15 @@ class Evaluation:
         return self.directory / f"items/{stem}.json", self.directory / f"predictions/{stem}_{item}.npz"
 
     def _record(self, method: NamedMethod, index: int) -> dict[str, Any] | None:
-        """The record of an item; None if it is missing or damaged, or lacks the prediction to be kept."""
+        """The record of an item; None if it is missing or damaged, or lacks what is asked for now."""
         record_file, prediction_file = self._files(method, index)
-        return None if self.keep_predictions and not prediction_file.exists() else _read_json(record_file)
+        record = _read_json(record_file)
+        if record is None or (self.keep_predictions and not prediction_file.exists()):
+            return None
+        return None if self._is_diagnosed(method) and "diagnosis" not in record else record
+
+    def _is_diagnosed(self, method: NamedMethod) -> bool:
+        return self.diagnose and method is self.methods[-1]
 
     def _per_second(self, method: NamedMethod) -> float | None:
         size, seconds = 0, 0.0
@@ -252,6 +273,10 @@ def slug(name: str) -> str:
 def strict_json(scores: Scores) -> dict[str, float | str | None]:
     """Scores with null for NaN and "inf" for infinity."""
     return {name: None if math.isnan(x) else "inf" if math.isinf(x) else x for name, x in scores.items()}
+
+
+def _diagnosis_json(diagnoses: Mapping[str, Diagnosis]) -> dict[str, Any]:
+    return {"diagnosis": {ALL: pooled(diagnoses.values()), "items": diagnoses}} if diagnoses else {}
 
 
 def _read_json(path: Path) -> dict[str, Any] | None:

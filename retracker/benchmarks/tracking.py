@@ -11,7 +11,7 @@ from typing import Any, ClassVar
 import cv2
 import numpy as np
 import torch
-from jaxtyping import Float, Int, UInt8
+from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.protocol import (
@@ -25,22 +25,25 @@ from retracker.benchmarks.protocol import (
     as_tracked,
     columns_at,
     size_of,
+    stages_in,
 )
 from retracker.data.datasets.frames import FrameFolders, Stored
 from retracker.geometry.coords import rescale
 from retracker.media.image import read_frame
 from retracker.media.video import write_video
+from retracker.metrics.labelled import Outcomes, outcomes
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.metrics.tracks import (
     METRIC_SIZE,
     Distances,
     Mask,
     at_metric_size,
+    is_known,
     redetection_scores,
     share_within,
     tapvid_metrics,
 )
-from retracker.types import Queries, VideoSample, where
+from retracker.types import SURE_PIXELS, Queries, VideoSample, where
 from retracker.visualize.panels import draw_side_by_side, spread_evenly
 
 UNIT = f"px at {METRIC_SIZE} x {METRIC_SIZE}"
@@ -80,6 +83,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
         Curve("Jaccard", "jaccard_{}", THRESHOLDS, UNIT),
     )
     ranked_by = AJ.metric
+    has_keyframes = False  # whether a track is made from several labels of its point
 
     def first_frame_clip(
         self, index: int, video: UInt8[Tensor, "T 3 H W"], tracks: Float[Tensor, "T N 2"], **masks: Mask
@@ -107,13 +111,27 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         return score_clip(item, answer, self.query_mode) | score_returns(item, answer)
 
+    def scored_positions(self, item: VideoSample) -> Bool[Tensor, "T N"]:
+        """The positions that a tracker has to find: those labelled visible in the frames that count."""
+        since_query = torch.arange(len(item.visible))[:, None] - item.queries.frame
+        counted = since_query != 0 if self.query_mode == "strided" else since_query > 0
+        return counted & item.visible & is_known(item)
+
     def arrays(self, item: VideoSample, answer: Tracked) -> Mapping[str, np.ndarray]:
-        """Tracks and queries (t, x, y) in px of the video that was tracked."""
+        """Tracks, labels and queries (t, x, y) in px of the video that was tracked."""
+        stages = stages_in(answer)
         return {
             "video_name": np.array(item.name),
             "queries": queries_txy(item).numpy(),
             **{part: getattr(answer, part).numpy() for part in ANSWER},
             "size": np.array(item.video.shape[-2:]),
+            **({} if answer.reason is None else {"reason": answer.reason.numpy()}),
+            "true_tracks": item.tracks.numpy(),
+            "true_visible": item.visible.numpy(),
+            "labelled": item.labelled.numpy(),
+            "located": item.located.numpy(),
+            "scored": self.scored_positions(item).numpy(),
+            **({} if stages is None else {name: xy.numpy() for name, xy in vars(stages).items()}),
         }
 
     def picture(self, item: VideoSample, answer: Tracked, path: Path) -> Path:
@@ -157,6 +175,14 @@ def score_clip(sample: VideoSample, tracked: Tracked, query_mode: str = "first")
     if not sample.labelled.all() or (sample.visible & ~sample.located).any():
         raise ValueError(f"{sample.name}: ground truth is incomplete, TAP-Vid metrics need all of it")
     return tapvid_metrics(sample, tracked, query_mode)
+
+
+def outcomes_of(item: VideoSample, answer: Tracked) -> Outcomes:
+    """What is right and wrong, by the item's own ``tolerance`` in px, or else by SURE_PIXELS at 256 x 256."""
+    if (tolerance := getattr(item, "tolerance", None)) is not None:
+        return outcomes(answer, item.tracks, tolerance)
+    scaled = replace(answer, tracks=at_metric_size(answer.tracks, item.video))
+    return outcomes(scaled, at_metric_size(item.tracks, item.video), SURE_PIXELS)
 
 
 def score_returns(sample: VideoSample, tracked: Tracked) -> dict[str, float]:

@@ -17,7 +17,7 @@ from jaxtyping import Bool
 from torch import Tensor
 
 from retracker.benchmarks.corrections import from_several_clicks, regular_keyframes
-from retracker.benchmarks.protocol import Column, Scores, Tracked, Tracker, find_files
+from retracker.benchmarks.protocol import Column, Scores, Tracked, Tracker, find_files, points_interact
 from retracker.benchmarks.reviewer import GOAL, Reviewer
 from retracker.benchmarks.tracking import checked_answer
 from retracker.benchmarks.watched import (
@@ -98,13 +98,14 @@ class TracksFolderBenchmark(WatchedBenchmark):
         if clicks > 1:
             self._click_several_times()
         self.review = review
+        self.has_keyframes = review or keyframe_every is not None
         if review:
             self._follow_the_list()
 
     @property
     def is_clicked_once(self) -> bool:
         """Whether trackers are given no other label of a point than its first."""
-        return self.keyframe_every is None and self.clicks == 1 and not self.review
+        return not self.has_keyframes and self.clicks == 1
 
     def _follow_the_list(self) -> None:
         if self.keyframe_every is not None or self.clicks > 1:
@@ -180,6 +181,8 @@ class TracksFolderBenchmark(WatchedBenchmark):
         if not self.review:
             return super().run_method(method, item)
         assert isinstance(item, LabelledVideo)
+        if points_interact(method):
+            raise ValueError("benchmark.review: tracks each corrected point alone, and these points interact")
         reviewer = Reviewer(item, lambda part: checked_answer(track_keyframes(method, part, None), part))
         return Reviewed(
             **vars(reviewer.left_alone()),

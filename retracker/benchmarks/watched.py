@@ -6,6 +6,7 @@ Trackers that work frame by frame read a video of any length in one pass.
 import math
 from abc import ABC
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -13,7 +14,7 @@ from types import MappingProxyType
 
 import numpy as np
 import torch
-from jaxtyping import Bool
+from jaxtyping import Bool, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.corrections import PATIENCE, track_and_correct, track_from_latest
@@ -23,9 +24,11 @@ from retracker.benchmarks.protocol import (
     KeyframeMethod,
     OnlineMethod,
     Scores,
+    Staged,
     Tracked,
     Tracker,
     as_tracked,
+    points_interact,
 )
 from retracker.benchmarks.tracking import (
     AJ_RD,
@@ -92,7 +95,7 @@ class LabelledVideo(VideoSample):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Watched(Tracked):
+class Watched(Staged):
     """Tracks, and the frames in which each point would have been corrected."""
 
     corrected: Bool[Tensor, "T N"]
@@ -115,11 +118,19 @@ class WatchedBenchmark(TrackBenchmark, ABC):
             return checked_answer(track_keyframes(method, item, self.min_distance), item)
         if not isinstance(method, OnlineMethod):
             return checked_answer(method(torch.stack(list(item.video)), queries_txy(item)), item)
-        with method.online() as stream:
+        # A correction must not reach the points that are left alone.
+        with (
+            method.online() as stream,
+            method.online() if points_interact(method) else nullcontext() as other,
+        ):
             tracks, corrected = track_and_correct(
-                stream, item.video, item.tracks, item.visible, item.tolerance
+                stream, item.video, item.tracks, item.visible, item.tolerance, other
             )
         return Watched(**vars(checked_answer(tracks, item)), corrected=corrected)
+
+    def scored_positions(self, item: VideoSample) -> Bool[Tensor, "T N"]:
+        assert isinstance(item, LabelledVideo)
+        return item.counted
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         assert isinstance(item, LabelledVideo)
@@ -169,6 +180,12 @@ class WatchedBenchmark(TrackBenchmark, ABC):
         file = Path(f"{path}_frames_{frames.start}-{frames.stop - 1}.mp4")
         write_video(file, drawn, FRAMES_PER_SECOND)
         return file
+
+
+def read_frames(sample: VideoSample, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
+    """Some frames of any benchmark's item."""
+    video: Tensor | Frames = sample.video
+    return video.source.read(frames) if isinstance(video, Frames) else video[list(frames)]
 
 
 def track_keyframes(method: Tracker, item: LabelledVideo, min_distance: float | None) -> Tracked:

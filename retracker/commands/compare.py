@@ -5,7 +5,15 @@ from argparse import Namespace
 from collections.abc import Mapping
 from typing import Any
 
-from retracker.benchmarks.compare import SHOWN_NAMES, check_comparable, column_of, compare, read_run
+from retracker.benchmarks.causes import Cause
+from retracker.benchmarks.compare import (
+    SHOWN_NAMES,
+    check_comparable,
+    column_of,
+    compare,
+    compare_causes,
+    read_run,
+)
 from retracker.media.files import write_text
 from retracker.shell import say
 
@@ -26,6 +34,11 @@ def run(arguments: Namespace) -> None:
     say(f"B: {b.method}, {b.path}")
     print_items(comparison, top=max(arguments.top, 0))
     print_scores(comparison, scale=100.0 if column.percent else 1.0)
+    if causes := compare_causes(a, b, arguments.samples, arguments.seed):
+        comparison["causes"] = causes
+        print_causes(causes)
+    elif bool(a.causes) != bool(b.causes):
+        say(f"causes: {'B' if a.causes else 'A'} has none; repeat its evaluation with diagnose=true")
     if arguments.json is not None:
         write_text(arguments.json, json.dumps(comparison, indent=1) + "\n")
 
@@ -56,3 +69,14 @@ def print_scores(comparison: Mapping[str, Any], scale: float) -> None:
     share = difference["share_above"]
     say(f"two-sided p {difference['p']:.2g}; B is above A in {share:.1%} of the resamples")
     say(comparison["verdict"])
+
+
+def print_causes(causes: Mapping[str, Mapping[str, Any]]) -> None:
+    """Print each cause's percentage in both runs, and its change."""
+    width = max(len(cause.words) for cause in Cause)
+    say(f"{'% of the visible positions':<{width + 2}} {'A':>6} {'B':>6} {'B - A':>6}")
+    for cause in Cause:
+        change = causes[cause.key]
+        observed, low, high = (100 * change["difference"][key] for key in ("observed", "low", "high"))
+        shares = f"{100 * change['a']:6.1f} {100 * change['b']:6.1f} {observed:+6.1f}"
+        say(f"  {cause.words:<{width}} {shares} (95 % {low:+.1f} … {high:+.1f})")

@@ -25,6 +25,11 @@ class Stages(TensorStruct):
         """NaN for every stage, as of points that are not tracked."""
         return Stages(**{field.name: torch.full((*shape, 2), torch.nan) for field in fields(Stages)})
 
+    def put(self, t: int, points: Tensor, part: Stages) -> None:
+        """Write the stages (n) of some points, given as indices or as a mask, into frame ``t`` of these."""
+        for field in fields(Stages):
+            getattr(self, field.name)[t, points] = getattr(part, field.name)
+
 
 @dataclass(frozen=True, kw_only=True)
 class FrameStages(Stages):

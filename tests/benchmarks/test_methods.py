@@ -30,7 +30,7 @@ def test_it_is_retracker_track_with_its_settings_however_many_points_are_tracked
     found = retracker.track(retracker.load(small_ckpt), *asked, image_size=48, visible_threshold=1.0)
     batched = replace(tracker, points_at_once=13)
     for answer in (tracker(*asked), batched(*asked)):
-        assert all(map(torch.equal, answer.tensors(), found.tensors()[:3], strict=True))
+        assert all(map(torch.equal, answer.tensors(), found.tensors()[:4], strict=True))
     assert found.visible.sum() == 24 and batched(asked[0], torch.zeros(0, 3)).tracks.shape == (3, 0, 2)
 
 

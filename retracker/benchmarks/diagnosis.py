@@ -1,0 +1,136 @@
+"""What ``diagnose=true`` shows: the plots of the causes, and the worst video of each."""
+
+import shutil
+from collections.abc import Iterator, Mapping
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, cast
+
+import numpy as np
+import torch
+from jaxtyping import Bool
+from matplotlib.figure import Figure
+from matplotlib.ticker import PercentFormatter
+from torch import Tensor
+
+from retracker.benchmarks.causes import (
+    OCCLUSIONS,
+    TIMES,
+    WRONG,
+    Cause,
+    Counts,
+    Diagnosis,
+    causes_of,
+    num_positions,
+    pooled,
+    worst_videos,
+)
+from retracker.benchmarks.protocol import Staged
+from retracker.benchmarks.runner import Evaluation, slug
+from retracker.benchmarks.tracking import FRAMES_PER_SECOND, TrackBenchmark
+from retracker.benchmarks.watched import STRETCH, read_frames
+from retracker.media.video import write_video
+from retracker.types import VideoSample
+from retracker.visualize.curves import clean_axes, write_figure
+from retracker.visualize.panels import SideBySide
+from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
+
+COLOURS = ("#bbe3c5", "#c2410c", "#eab308", "#1d4ed8", "#7e22ce", "#94a3b8")  # of each cause
+SIZE = (8.4, 4.2)  # inches
+DRAWN_POINTS = 8  # with more, the lines of the errors hide each other
+COARSE, START = ("coarse", "coarse match"), ("start", "start of refinement")  # field of ``Stages``, and title
+REFINED, REDETECTED = ("refined", "refined"), ("redetected", "after patches and re-detection")
+SHOWN_STAGES = MappingProxyType(
+    {
+        Cause.COARSE_WRONG: (COARSE, START),
+        Cause.NOT_CHOSEN: (COARSE, START),
+        Cause.DRIFTED: (START, REFINED),
+        Cause.SPOILT: (REFINED, REDETECTED),
+        Cause.HIDDEN: (REFINED, REDETECTED),
+    }
+)
+
+
+def write_diagnosis(evaluation: Evaluation, videos: Mapping[str, Diagnosis]) -> Iterator[Path]:
+    """Write the plots and the drawn videos, and yield their files. Each drawn video is tracked again."""
+    benchmark, total = cast(TrackBenchmark, evaluation.benchmark), pooled(videos.values())
+    folder = evaluation.directory / "diagnosis"
+    shutil.rmtree(folder, ignore_errors=True)  # an earlier run may have had another limit
+    folder.mkdir()
+    if not num_positions(total["positions"]):
+        return
+    for name, bins, starts, axis in (
+        ("by_occlusion", total["by_occlusion"], OCCLUSIONS, "longest occlusion since the query (frames)"),
+        ("by_time", total["by_time"], TIMES, "time since the query (frames)"),
+    ):
+        named = {bin_name(int(start), starts): counts for start, counts in bins.items()}
+        title = f"{benchmark.title}: what became of the visible positions"
+        yield write_figure(folder / f"{name}.png", title, SIZE, partial(draw_shares, named, axis))
+
+    worst = worst_videos(videos)
+    for name in dict.fromkeys(worst.values()):
+        item = benchmark.read(benchmark.items.index(name))
+        answer = evaluation.answer(evaluation.methods[-1], item)
+        causes = causes_of(item, answer, benchmark.scored_positions(item))
+        for cause in (cause for cause in worst if worst[cause] == name):
+            yield draw_cause(item, answer, causes == cause, cause, folder / f"{cause.key}_{slug(name)}")
+
+
+def bin_name(start: int, starts: tuple[int, ...]) -> str:
+    """Such as "0", "4–15" or "256+"."""
+    end = dict(pairwise(starts)).get(start)
+    return f"{start}+" if end is None else str(start) if end == start + 1 else f"{start}–{end - 1}"
+
+
+def draw_shares(bins: Mapping[str, Counts], axis: str, figure: Figure) -> None:
+    """A bar of all causes for each bin, and a line of the wrong positions."""
+    axes = figure.subplots()
+    totals = np.array([num_positions(counts) for counts in bins.values()])
+    names = [f"{name}\nn = {total:,}" for name, total in zip(bins, totals, strict=True)]
+
+    def shares(key: str) -> np.ndarray:
+        return np.array([counts[key] for counts in bins.values()]) / totals
+
+    bottom = np.zeros(len(bins))
+    for cause, colour in zip(Cause, COLOURS, strict=True):
+        bars = axes.bar(names, shares(cause.key), bottom=bottom, color=colour, label=cause.words)
+        if cause is Cause.RIGHT:
+            axes.bar_label(bars, fmt=lambda x: f"{x:.0%}" if x >= 0.1 else "", padding=-13, fontsize=9)
+        bottom += shares(cause.key)
+    wrong = "wrong: far away, but called visible"
+    axes.plot(names, shares(WRONG), "o-", color="black", markerfacecolor="white", label=wrong, clip_on=False)
+    axes.set(xlabel=axis, ylim=(0, 1), axisbelow=True)
+    axes.yaxis.set_major_formatter(PercentFormatter(xmax=1, decimals=0))
+    clean_axes(axes)
+    axes.tick_params(axis="x", labelsize=min(9, 50 / len(bins)))
+    axes.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1), reverse=True)
+
+
+def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], cause: Cause, stem: Path) -> Path:
+    """An mp4 of the frames and points that a cause has ``hit`` most.
+
+    Beside the track and the labels are two stages, which show a point only where it is hit.
+    """
+    length = min(STRETCH, len(hit))
+    start = int(hit.sum(1).unfold(0, length, 1).sum(1).argmax())
+    frames = range(start, start + length)
+    rows = slice(frames.start, frames.stop)
+    counts, points = hit[rows].sum(0).sort(descending=True, stable=True)
+    points = points[counts > 0][:DRAWN_POINTS]
+    zoom, anchors = readable_zoom(item.video.shape[-2]), item.queries.xy[points]
+
+    def painter(xy: Tensor, visible: Tensor, drawn: Tensor, **style: Any) -> TrackPainter:
+        shown = xy.where(drawn[..., None], torch.nan)[rows, points], (visible & drawn)[rows, points]
+        return TrackPainter(*shown, style=TrackStyle(zoom=zoom, **style), anchors=anchors, ids=points)
+
+    stages = answer.stages
+    assert stages is not None
+    panels = {title: painter(getattr(stages, name), hit, hit, trail=0) for name, title in SHOWN_STAGES[cause]}
+    panels["track"] = painter(answer.tracks, answer.visible, stages.refined[..., 0].isfinite())
+    picture = SideBySide(panels=panels, truth=painter(item.tracks, item.visible, item.located))
+    file = Path(f"{stem}_frames_{frames.start}-{frames.stop - 1}.mp4")
+    drawn = (picture.draw(image, t) for t, image in enumerate(read_frames(item, frames)))
+    write_video(file, drawn, FRAMES_PER_SECOND)
+    return file
