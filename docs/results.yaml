@@ -28,6 +28,20 @@ davis:
     - ["`small`", 69.4, 73.4, 83.8, 93.2]
     - [Lucas-Kanade, "", 57.6, 70.0, 76.9]
 
+causes:
+  method: >-
+    python -m retracker.eval benchmark=tapvid_davis benchmark.max_frames=32 benchmark.resolution=native diagnose=true, on the ten
+    videos that the model card names, once each
+  machine: one core of an AMD EPYC
+  columns: ["% of 4,811 visible positions", "`tiny`", "`dino`"]
+  rows:
+    - [right, 91.2, 92.1]
+    - [the coarse match was wrong, 3.7, 4.1]
+    - ["the coarse match was right, but not chosen", 0.7, 0.6]
+    - [refinement drifted, 0.1, 0.3]
+    - [a later stage spoilt it, 0.2, 0.2]
+    - ["in place, but called hidden", 4.1, 2.7]
+
 returns:
   method: >-
     the command of davis on the ten videos, with gap=GAP tracking.cuts.enabled=false, and for the columns without the stage
