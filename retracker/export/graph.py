@@ -68,6 +68,7 @@ class FrameStep(nn.Module):
     """One frame for a fixed number of slots, as a function of plain tensors without a batch axis.
 
     A slot that is ``born`` starts at ``xy`` and forgets its past. The state of free slots is all zeros.
+    To remove a point, clear its ``state_alive``.
     """
 
     def __init__(self, net: ReTracker, height: int, width: int, points: int) -> None:

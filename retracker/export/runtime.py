@@ -61,6 +61,7 @@ class ExportedTracker:
         """Forget all points; ids start from 0 again."""
         state = [entry for entry in self.about["inputs"] if entry["name"].startswith("state_")]
         self._state = [np.zeros(entry["shape"], entry["dtype"]) for entry in state]
+        self._alive = [entry["name"] for entry in state].index("state_alive")
         self._ids = np.full(self._num_slots, -1)  # the id of the point in each slot; -1 if it is free
         self._xy = np.zeros((self._num_slots, 2), np.float32)
         self._born = np.zeros(self._num_slots, bool)  # queried in the next frame
@@ -104,6 +105,7 @@ class ExportedTracker:
         slots = np.isin(self._ids, removed)
         self._ids[slots] = -1
         self._born[slots] = False
+        self._state[self._alive] = self._state[self._alive] & ~slots  # points may attend to living ones
 
     def step(self, frame: np.ndarray) -> ExportedTracks:
         """Track all points into the next frame. Raises ValueError if its size or dtype is wrong."""

@@ -9,7 +9,7 @@ import cv2
 import numpy as np
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float, Float64, UInt8
+from jaxtyping import Bool, Float, Float64, Int, UInt8
 from torch import Tensor, nn
 
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, threads_to_encode
@@ -22,7 +22,7 @@ from retracker.media.resizing import SHORTEST_PX, Size, resize, working_size, zo
 from retracker.media.sources import FrameArray
 from retracker.models.network import above_threshold
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.groups import GROUP_SIZE, gpu_group_size
+from retracker.tracking.groups import GROUP_SIZE, common_group_size, gpu_group_size, slots_to_compute
 from retracker.tracking.queries import grid_points
 from retracker.types import FeaturePyramid, TensorStruct
 
@@ -178,6 +178,14 @@ class EncodedPair:
         end, valid = self._unwarp(matches.xy)
         return PairMatches(xy=end, matched=matches.matched & valid, confidence=matches.confidence * valid)
 
+    def find_some(
+        self, xy: Float[Tensor, "N 2"], chosen: Int[Tensor, " n"], threshold: float | int
+    ) -> PairMatches:
+        """Look for the ``chosen`` points; in the company of the others, if they depend on each other."""
+        if self.net.independent_points:
+            return self.find(xy[chosen], threshold)
+        return self.find(xy, threshold).map(lambda x: x[chosen])
+
     def refine(self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"]) -> Float[Tensor, "N 2"]:
         """Refine the positions at which the points ``xy`` were ``found``, by patch alignment."""
         start = found if self.homography is None else transform(self.homography.inverse(), found)[0]
@@ -209,10 +217,15 @@ class EncodedPair:
         The search starts at the same pixel or, with ``relative``, at the same fraction of the frame.
         """
         device = self.source.features.levels[0].map.device
-        size = GROUP_SIZE if device.type == "cpu" else gpu_group_size(self.net, target.features, len(xy))
+        if not self.net.independent_points:
+            size = slots_to_compute(self.net, len(xy), common_group_size(self.net, target.features, len(xy)))
+        elif device.type == "cpu":
+            size = GROUP_SIZE
+        else:
+            size = gpu_group_size(self.net, target.features, len(xy))
 
         def find(group: Float[Tensor, "n 2"]) -> tuple[Tensor, Tensor, Tensor]:
-            """Track one group of points, padded to a fixed size so that none depends on the others."""
+            """Track one group of points, padded to a fixed size so that they are rounded alike."""
             start = F.pad(group, (0, 0, 0, size - len(group)))[None].to(device)
             born = (torch.arange(size, device=device) < len(group))[None]
             _, state = self.net.step(self.source.features, None, start, born)

@@ -98,7 +98,7 @@ class RectifiedPair:
         if not self._warps or not len(xy):
             return self.plain.find(xy, self.threshold), torch.zeros(len(xy), dtype=torch.bool)
         shares = self._share_out(xy)
-        first, *others = (pair.find(xy[index], self.threshold) for pair, index in shares)
+        first, *others = (pair.find_some(xy, index, self.threshold) for pair, index in shares)
         order = torch.cat([index for _, index in shares]).argsort()
         warped = first.map(lambda *parts: torch.cat(parts)[order], *others)
         plain = self.plain.find(xy, self.threshold)

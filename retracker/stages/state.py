@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 
 import torch
-from jaxtyping import Float
+from jaxtyping import Float, Int
 from torch import Tensor
 
 from retracker.legacy.state import Dots
@@ -28,17 +28,22 @@ class GroupState(TensorStruct):
     dots: Dots | None = None
     returns: Returns | None = None
 
+    def of_slots(self, slots: Int[Tensor, " n"]) -> GroupState:
+        """The state of some slots, in their order."""
+        network = None if self.network is None else self.network.map(lambda x: x[:, slots])
+        return replace(replace(self, network=None).map(lambda x: x[slots]), network=network)
+
     def resized(self, num_slots: int) -> GroupState:
-        """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""
+        """The state with slots cut off or added at the end. Added ones are dead copies of the last."""
         if self.network is None or self.network.alive.shape[1] == num_slots:
             return self
         alive = self.network.alive
         numbers = torch.arange(num_slots, device=alive.device)
-        slots = numbers.clamp(max=alive.shape[1] - 1)
-        others = replace(self, network=None).map(lambda x: x[slots])
-        if others.spots is not None:  # else the spotter would look for each copy of a spot
-            others = replace(others, spots=others.spots.only(slots == numbers))
-        if others.returns is not None:  # likewise
-            has_query = others.returns.has_query & (slots == numbers)
-            others = replace(others, returns=replace(others.returns, has_query=has_query))
-        return replace(others, network=self.network.map(lambda x: x[:, slots]))
+        is_old = numbers < alive.shape[1]
+        state = self.of_slots(numbers.clamp(max=alive.shape[1] - 1))
+        if state.spots is not None:  # else the spotter would look for each copy of a spot
+            state = replace(state, spots=state.spots.only(is_old))
+        if state.returns is not None:  # likewise
+            state = replace(state, returns=replace(state.returns, has_query=state.returns.has_query & is_old))
+        assert state.network is not None
+        return replace(state, network=replace(state.network, alive=state.network.alive & is_old))

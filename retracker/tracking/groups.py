@@ -18,12 +18,12 @@ from retracker.stages.positions import FrameStages, Stages
 from retracker.stages.selection import SLOT_STEP
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
-from retracker.tracking.memory import free_memory
+from retracker.tracking.memory import check_room_together, free_memory
 from retracker.types import FeaturePyramid, FrameTracks, Tracks
 
 GROUP_SIZE = 104  # points that go through the pipeline at once: a grid of 10 x 10 fits
 LARGEST_GROUP = 256  # with the CPU backend, where each group costs as much again as some 40 points
-GROWTH = 1.25  # of a GPU's group, at least: a compiled network is compiled anew for each size
+GROWTH = 1.25  # of a group that grows, at least: a compiled network is compiled anew for each size
 MEMORY_SHARE = 0.4  # of a GPU's free memory that a group may take; ``passes.py`` fills half with states
 # What a point takes at the peak of a frame, rounded up: copies of its network's state and of its coarse
 # logits, and the bytes of all other stages.
@@ -46,8 +46,28 @@ def gpu_group_size(net: ReTracker, features: FeaturePyramid, num_points: int) ->
     return GROUP_SIZE * max(1, min(ceil(num_points / GROUP_SIZE), fitting // GROUP_SIZE))
 
 
+def common_group_size(net: ReTracker, features: FeaturePyramid, num_points: int, least: int = 0) -> int:
+    """The size of the one group of points that depend on each other. Raises ValueError if they do not fit."""
+    free = free_memory(features.levels[0].map.device)
+    check_room_together(num_points, point_bytes(net, features), free)
+    return GROUP_SIZE * max(1, ceil(max(num_points, least) / GROUP_SIZE))
+
+
+def slots_to_compute(net: ReTracker, num_used: int, size: int) -> int:
+    """How many of a group's slots go through the network, if none is taken after the first ``num_used``.
+
+    An independent track must not depend on its company, but torch's matrix products round differently for
+    different sizes. So all slots are computed, taken or not. The kernels of the CPU backend compute each
+    point by itself: there the free slots at the end are left out, and few points cost less.
+    Points that see each other get no free slots to look at, unless each number of them would be compiled.
+    """
+    if rows_are_independent(net):
+        return SLOT_STEP * ceil(num_used / SLOT_STEP)
+    return size if net.independent_points or net.compiled else max(1, num_used)
+
+
 def point_bytes(net: ReTracker, features: FeaturePyramid) -> int:
-    """What one point takes on a GPU at the peak of a frame."""
+    """What one point takes at the peak of a frame."""
     assert features.matching is not None
     cells = features.matching.directions
     state = net.empty_state(features, torch.zeros(1, 1, 2, device=cells.device))
@@ -56,12 +76,7 @@ def point_bytes(net: ReTracker, features: FeaturePyramid) -> int:
 
 
 class PointGroup:
-    """A number of slots for points, and what is remembered of each point.
-
-    A track must not depend on its company, but torch's matrix products round differently for different
-    sizes. So all slots are computed, taken or not. The kernels of the CPU backend compute each point by
-    itself: there the free slots at the end are left out, and few points cost less.
-    """
+    """A number of slots for points, and what is remembered of each point."""
 
     def __init__(self, size: int) -> None:
         self.ids: list[int | None] = [None] * size
@@ -84,6 +99,13 @@ class PointGroup:
             is_kept = torch.arange(len(returns.has_query), device=returns.has_query.device) != slot
             self.state = replace(self.state, returns=replace(returns, has_query=returns.has_query & is_kept))
 
+    def drop_removed(self) -> None:
+        """Move the points to the first slots, and forget the removed ones, so that no other can see them."""
+        assert self.state.network is not None
+        taken = [slot for slot, key in enumerate(self.ids) if key is not None]
+        self.state = self.state.of_slots(torch.tensor(taken, device=self.state.network.alive.device))
+        self.ids = [self.ids[slot] for slot in taken] + [None] * (len(self.ids) - len(taken))
+
     def enlarge(self, size: int) -> None:
         """Append free slots until there are so many."""
         self.ids += [None] * (size - len(self.ids))
@@ -93,7 +115,7 @@ class PointGroup:
     ) -> FrameTracks:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
-        num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if rows_are_independent(net) else len(self.ids)
+        num_slots = slots_to_compute(net, taken[-1] + 1, len(self.ids))
         queries, flow = to_device(self._queries, frame.flow, frame.features.levels[0].map.device)
         births = births_of(queries, num_slots)
         frame = replace(frame, flow=flow)

@@ -34,6 +34,16 @@ def check_room(num_points: int, num_frames: int | None, num_fused: int = 0) -> i
     return needed
 
 
+def check_room_together(num_points: int, point_bytes: float | int, free: int) -> None:
+    """Raise ValueError unless so many points fit at once. Splitting them would change their tracks."""
+    if num_points * point_bytes > free:
+        raise ValueError(
+            f"this network's points depend on each other, and {num_points:,} of them at once need about "
+            f"{format_bytes(num_points * point_bytes)} of memory, but {format_bytes(free)} are free; "
+            f"use at most {int(free / point_bytes):,} at a time"
+        )
+
+
 def free_memory(device: torch.device | None = None) -> int:
     """The bytes that this process can still use, on a GPU or else in main memory."""
     if device is not None and device.type == "cuda":

@@ -25,7 +25,14 @@ from retracker.stages.visibility.step import not_tracked
 from retracker.tracking.carrying import TokenCarrier
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.encoding import can_carry, encode_frame, keep_freed_memory, tracking_size, with_flow
-from retracker.tracking.groups import GROUP_SIZE, GROWTH, PointGroup, balanced_group_size, gpu_group_size
+from retracker.tracking.groups import (
+    GROUP_SIZE,
+    GROWTH,
+    PointGroup,
+    balanced_group_size,
+    common_group_size,
+    gpu_group_size,
+)
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
     ARGUMENTS,
@@ -37,7 +44,7 @@ from retracker.tracking.snapshot import (
     store_group,
     with_checksum,
 )
-from retracker.types import FrameTracks
+from retracker.types import FeaturePyramid, FrameTracks
 
 log = logging.getLogger(__name__)
 
@@ -45,13 +52,14 @@ log = logging.getLogger(__name__)
 class OnlineTracker:
     """Tracks points through frames as they arrive, in constant memory.
 
-    Positions are (x, y) in raster pixels of the frames as given, and results are on the CPU. No track depends
-    on which other points are tracked. After changing the model, call ``reset``.
+    Positions are (x, y) in raster pixels of the frames as given, and results are on the CPU. With the
+    packaged models, no track depends on the other points. After changing the model, call ``reset``.
 
     ``image_size``: the network works on about ``image_size ** 2`` pixels of each frame; None is the model's
     own size, or less for small videos. ``group_size``: how many points go through the network at once;
     None is 104, with the CPU backend what keeps its cores equally busy, and on a GPU all that fit into its
-    memory. There, rounding depends on how many points are tracked.
+    memory. There, rounding depends on how many points are tracked. If ``model.independent_points`` is false,
+    None puts all points into one group, which later ones join and removed ones leave.
 
     With ``subpixel``, the patch around each query is aligned with the frames, up to their full resolution or
     up to a longer side of ``max_size`` pixels. Without it the network runs alone, as in an exported graph.
@@ -150,7 +158,15 @@ class OnlineTracker:
             if self._born.pop(key, None) is None:
                 group, slot = places[key]
                 group.remove(slot)
-        self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
+        if keys:
+            self._keep_groups(self._groups)
+
+    def _keep_groups(self, groups: list[PointGroup]) -> None:
+        """Go on with those that have points. Removed points must not steer any others."""
+        self._groups = [group for group in groups if any(key is not None for key in group.ids)]
+        if not self.model.independent_points:
+            for group in self._groups:
+                group.drop_removed()
 
     @usual_defaults()
     def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame | Frame:
@@ -226,14 +242,14 @@ class OnlineTracker:
         on_stages: Callable[[FrameStages], object] | None,
     ) -> FrameTracks:
         """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""
+        if len(queries):
+            self._admit(list(self._born), rescale(queries, frame.size, frame.net_size), frame)
         config = self.config
         frame = with_flow(frame, self._previous, config.flow)
         frame = replace(frame, previous_colours=self._previous_colours)
         self._previous = frame.flow_image
         self._previous_colours = frame.colours
         self._working_size = frame.net_size
-        if len(queries):
-            self._admit(list(self._born), rescale(queries, frame.size, frame.net_size), frame)
 
         net = self.net.with_tracking(config)
         tracks = by_id(map_groups(net, lambda group: group.step(net, frame, on_stages), self._groups))
@@ -244,23 +260,32 @@ class OnlineTracker:
         return replace(tracks, tracks=xy)
 
     def _admit(self, keys: list[int], xy: Float[Tensor, "n 2"], frame: EncodedFrame) -> None:
-        """Give new points the free slots, and then those of new groups. On a GPU the last group grows."""
-        size = self.group_size
-        if self._chooses_group_size and rows_are_independent(self.net):
-            size = balanced_group_size(len(keys))
-        lacking = len(keys) - sum(group.ids.count(None) for group in self._groups)
-        if self._chooses_group_size and not frame.features.levels[0].map.is_cpu and lacking > 0:
-            last_size = len(self._groups[-1].ids) if self._groups else 0
-            size = gpu_group_size(self.net, frame.features, max(last_size + lacking, int(GROWTH * last_size)))
-            if self._groups:
-                self._groups[-1].enlarge(size)
-
+        """Give new points the free slots, and then those of new groups."""
+        size = self._chosen_size(len(keys), frame.features) if self._chooses_group_size else self.group_size
         placed = 0
         for group in reversed(self._groups):
             placed += group.add(keys[placed:], xy[placed:])
         for start in range(placed, len(keys), size):
             self._groups.append(PointGroup(size))
             self._groups[-1].add(keys[start : start + size], xy[start : start + size])
+
+    def _chosen_size(self, num_new: int, features: FeaturePyramid) -> int:
+        """The size of new groups. On a GPU, and for points that see each other, the last one grows to it."""
+        net = self.net
+        if net.independent_points and features.levels[0].map.is_cpu:
+            return balanced_group_size(num_new) if rows_are_independent(net) else self.group_size
+        lacking = num_new - sum(group.ids.count(None) for group in self._groups)
+        if lacking <= 0:
+            return self.group_size
+        last_size = len(self._groups[-1].ids) if self._groups else 0
+        needed, least = last_size + lacking, int(GROWTH * last_size)
+        if net.independent_points:
+            size = gpu_group_size(net, features, max(needed, least))
+        else:
+            size = common_group_size(net, features, needed, least)
+        if self._groups:
+            self._groups[-1].enlarge(size)
+        return size
 
     def state_bytes(self) -> int:
         """Count the bytes that the points take. Their number does not grow with time."""
@@ -308,7 +333,7 @@ class OnlineTracker:
         self._previous_colours = None if colours is None else colours.to(next(self.model.parameters()).device)
         self._next_id = kept["next_id"]
         self._born = plain(dict(kept["born"]))
-        self._groups = groups
+        self._keep_groups(groups)
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy builds its own backend, whose kernels cannot be pickled."""

@@ -9,7 +9,7 @@ import torch
 from retracker.media.sources import FrameSource
 from retracker.stages.dino.step import between_dino_keyframes
 from retracker.tracking.keyframes import FORWARD_LANES, Keyframes
-from retracker.tracking.memory import check_room, format_bytes, free_memory
+from retracker.tracking.memory import check_room, check_room_together, format_bytes, free_memory
 from retracker.tracking.online import OnlineTracker
 
 MANY_POINTS = 2000  # with more, a trial measures what a point costs
@@ -51,7 +51,8 @@ def plan_passes(
     """Passes of at most ``points_per_chunk`` points, and no more than fit into the free memory.
 
     ``apart``: points keep a distance, which costs the memory of keyframes. ``saved``: in a journal.
-    Raises ValueError if the tracks do not fit, or if an iterator would have to be read twice.
+    Raises ValueError if the tracks do not fit, if an iterator would have to be read twice, or if points that
+    depend on each other would have to be split.
     """
     if points_per_chunk is not None and points_per_chunk < 1:
         raise ValueError(f"points_per_chunk: expected a positive number, got {points_per_chunk}")
@@ -72,13 +73,15 @@ def plan_passes(
     room = max(0, free_memory(device) - (0 if device.type == "cuda" else tracks_bytes))
     point_bytes = cost.state_bytes * num_runs / num_points
     fitting = int((min(SAVED_SHARE * room, SAVED_BYTES) if saved else STATE_SHARE * room) / point_bytes)
-    if not source.repeatable and num_points * point_bytes > room:
+    if not tracker.model.independent_points:
+        check_room_together(chunk_size, point_bytes, room)
+    elif source.repeatable:
+        chunk_size = min(chunk_size, max(TRIAL_POINTS, fitting))
+    elif num_points * point_bytes > room:
         raise ValueError(
             f"{num_points:,} points at once need about {format_bytes(num_points * point_bytes)} of memory, "
             f"but {format_bytes(room)} are free; use at most {fitting:,}, or a video that can be read again"
         )
-    if source.repeatable:
-        chunk_size = min(chunk_size, max(TRIAL_POINTS, fitting))
     passes = passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
     if device.type != "cpu":  # a GPU takes hardly longer for many points than for those of the trial
         return passes

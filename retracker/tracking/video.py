@@ -104,7 +104,8 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
         max_frames: Track at most so many frames, from the start of the video.
         subpixel: Whether the patch around each query is aligned with the frames, which refines its position.
         points_per_chunk: Limits the points of one pass through the video, as the free memory does anyway. It
-            changes at most rounding.
+            changes at most rounding, unless the model's points depend on each other: then only those of one
+            pass see each other, and points that do not fit into the memory are refused.
         max_size: Limits the longer side, in pixels, of the frames with which patches are aligned.
         stop: Once it returns True, tracking ends within two frames, and what is left has confidence 0.
         visible_threshold: From 0 to 1, in place of the model's. With it, hard cuts hide no points.
@@ -116,7 +117,8 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
             or occurs twice in one frame, joins no queries.
         min_distance: No two named points are visible within so many pixels of each other, unless both were
             given there. Tracks then depend on the other named points.
-        group_size: How many points go through the network at once, as in ``OnlineTracker``.
+        group_size: How many points go through the network at once, as in ``OnlineTracker``. Points that
+            depend on each other form one group without it.
         individuals: The animal of each query. Queries of different animals are never one point.
         on_stages: A function ``(t, stages)`` that is called for each frame of each pass. Its ``FrameStages``
             say where each stage has put the points. A point has one row for each keyframe that it is

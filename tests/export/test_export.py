@@ -99,6 +99,18 @@ def test_the_exported_tracker_is_the_online_tracker(small, tracker, frames):
     assert tracker.step(frames[0].numpy()).ids.tolist() == [0]
 
 
+def test_a_removed_point_is_dead_in_the_graph(tracker, frames, monkeypatch):
+    names, given = [entry["name"] for entry in tracker.about["inputs"]], []
+    answer = tracker.answer
+    monkeypatch.setattr(tracker, "answer", lambda *inputs: given.append(inputs) or answer(*inputs))
+    tracker.add_queries([[20.0, 30.0], [40.0, 12.0], [9.0, 9.0]])
+    tracker.step(frames[0].numpy())
+    tracker.remove_queries([1])
+    for frame in frames[1:3]:
+        tracker.step(frame.numpy())
+        assert given[-1][names.index("state_alive")].tolist() == [True, False, True, False]
+
+
 def test_the_description_says_what_goes_in_and_out(small, exported):
     about = json.loads((exported / "track.json").read_text())
     state = [entry["name"].removeprefix("state_") for entry in about["inputs"][3:]]

@@ -25,7 +25,7 @@ from retracker.stages.selection import SLOT_STEP, select
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
 from retracker.stages.visibility.step import confidence_before_verifier
-from retracker.types import FramePrediction, TensorStruct, Tracks, TrackState
+from retracker.types import FramePrediction, TensorStruct, Tracks, TrackState, where
 
 
 class Hypothesis(NamedTuple):
@@ -109,7 +109,7 @@ def search_lost(
         return first, outcome
 
     tried = lost.map(itemgetter(rows_for(lost.is_promising, net)))
-    second = start_again(net, frame, before.network, first.templates, tried.slots, tried.xy, config)
+    second = start_again(net, frame, before.network, first.templates, tried, config)
     logit = judge(net.gate, frame, tried, second)
     is_back = tried.is_promising & (probability(logit) > rules.accept_probability)
     if select(is_back).is_empty:
@@ -189,13 +189,17 @@ def start_again(
     frame: EncodedFrame,
     before: TrackState,
     templates: PatchState,
-    slots: Int[Tensor, " n"],
-    xy: Float[Tensor, "n 2"],
+    tried: Candidates,
     config: TrackingConfig,
 ) -> Hypothesis:
-    """Track some points through this frame as if they had rested at ``xy`` in the last one."""
+    """Track the promising points through this frame as if they had rested at their matches in the last one.
+
+    Points that see each other are all computed, and the others start where they were.
+    """
+    slots, xy = tried.slots, tried.xy
     network = before.map(lambda x: x[:, slots])
-    network = replace(network, last=replace(network.last, xy=xy[None]), velocity=0 * network.velocity)
+    resting = replace(network, last=replace(network.last, xy=xy[None]), velocity=0 * network.velocity)
+    network = where(tried.is_promising[None], resting, network)
     everyone = torch.ones_like(network.alive)
     # Their memory is written in any case: it is kept only if the gate agrees.
     prediction, network = net.step(frame.features, network, xy[None], ~everyone, None, everyone, births=False)
