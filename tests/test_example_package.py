@@ -1,5 +1,6 @@
 """The package in examples/ is installed outside the checkout, trains, and its weights load elsewhere."""
 
+import json
 import os
 import re
 import shutil
@@ -10,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import timm
+import torch
 from PIL import Image
 from safetensors.torch import save_file
 from small_net import SMALL_MODEL
@@ -18,6 +20,7 @@ import retracker
 from retracker.checkpoint import build_net
 from retracker.commands.data import open_data_set
 from retracker.configuration import help_text, package_config_dirs
+from retracker.types import Queries
 
 ROOT = Path(__file__).parents[1]
 WEIGHTS = ("run/tracker.safetensors", "run/checkpoints/last.ckpt")
@@ -73,6 +76,39 @@ for file in {WEIGHTS}:
 def test_without_the_package_loading_names_it(trained, file):
     with pytest.raises(ValueError, match="the package 'retracker-mylab'"):
         retracker.load(trained / file)
+
+
+def test_its_refiner_learns_from_other_points_and_is_evaluated(folder, monkeypatch, sample):
+    training = ["+experiment=mylab_attention", "+debug=fast", "trainer.limit_val_batches=0", "finish=false"]
+    python(
+        folder,
+        "-m",
+        "retracker.train",
+        *training,
+        "~data.train.long",
+        "~data.weights.long",
+        "paths.output_dir=attention",
+    )
+    weights = folder / "attention/checkpoints/last.ckpt"
+    evaluation = ["benchmark=synthetic_val", "limit=1", "image_size=128", "baselines=[]", "worst=0"]
+    python(folder, "-m", "retracker.eval", *evaluation, f"ckpt={weights}", "paths.output_dir=scores")
+    [results] = (folder / "scores").rglob("results.json")
+    assert (
+        json.loads(results.read_text())["contestants"]["ReTracker"]["means"]["all"]["average_jaccard"] > 0.5
+    )
+
+    monkeypatch.syspath_prepend(folder / "site packages")
+    net = retracker.load(weights)
+    assert not net.independent_points and net.refiner.correct[-1].weight.any()
+    torch.nn.init.eye_(net.refiner.correct[-1].weight)  # three steps have left it small
+
+    @torch.no_grad()
+    def first_track(other_xy, other_frame):
+        queries = Queries(xy=torch.tensor([[[30.0, 30], other_xy]]), frame=torch.tensor([[1, other_frame]]))
+        return net(sample.video[None, :3], queries).tracks[0, :, 0]
+
+    assert not torch.equal(first_track([10, 20], 1), first_track([50, 40], 1))
+    assert torch.equal(first_track([10, 20], 3), first_track([50, 40], 3))  # it is not alive yet
 
 
 def test_a_module_that_the_package_does_not_declare_is_not_imported(folder, monkeypatch):

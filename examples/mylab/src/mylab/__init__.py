@@ -1,1 +1,1 @@
-"""An example of a backbone, a loss and a dataset for ReTracker."""
+"""An example of a backbone, a refiner, a loss and a dataset for ReTracker."""
