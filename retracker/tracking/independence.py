@@ -34,8 +34,8 @@ def check_independence(net: ReTracker) -> None:
     other_xy[:, ::2] = xy[:, ::2]
     with trial_mode(device):
         frames = [net.encode(image[None].to(device)) for image in trial_video(generator)]
-    results = [results_of_even_slots(net, frames, queries) for queries in (xy, other_xy)]
-    if not torch.allclose(*results, rtol=0, atol=TOLERANCE, equal_nan=True):
+    first, second = (results_of_even_slots(net, frames, queries) for queries in (xy, other_xy))
+    if not torch.allclose(first, second, rtol=0, atol=TOLERANCE, equal_nan=True):
         raise ValueError(
             "this network's points depend on each other, although it states that they are independent; "
             "set `independent_points = False` in the class of the part that lets them interact"
