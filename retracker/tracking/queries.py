@@ -110,8 +110,9 @@ class Mask(Layout):
 def parse_queries(queries: Tensor | np.ndarray | Sequence | Layout, size: Size) -> Queries:
     """Convert a table of queries (t, x, y), or a layout, for a video whose frames have ``size``.
 
-    Raises ValueError that names the first invalid query.
+    Raises ValueError that names the first invalid query, and for positions that run from 0 to 1.
     """
+    is_layout = isinstance(queries, Layout)
     if isinstance(queries, Layout):
         queries = queries.queries(size)
     if isinstance(queries, np.ndarray):
@@ -129,6 +130,9 @@ def parse_queries(queries: Tensor | np.ndarray | Sequence | Layout, size: Size) 
         raise ValueError(f"query {index}: expected a whole frame number from 0 to {LAST_FRAME}, got {got}")
     xy = table[:, 1:].float()
     check_inside(xy, size)
+    if not is_layout and inside(xy, (1, 1)).all() and (xy != xy[:1]).any():
+        problem = f"all {len(xy)} queries lie in the first pixel, as if their positions ran from 0 to 1"
+        raise ValueError(f"{problem}; multiply x by the width, {size[1]}, and y by the height, {size[0]}")
     return Queries(xy=xy, frame=frame.long())
 
 

@@ -6,6 +6,7 @@ import pytest
 import torch
 
 from retracker import CoTrackerOnlinePredictor, Dense, Grid, Mask, match, track, verify
+from retracker.tracking.queries import parse_queries
 
 FIRST = {"is_first_step": True}
 POINTS = torch.rand(20, 2)
@@ -69,3 +70,11 @@ def test_a_mistake_is_named(model, sample, name):
     for message, given in messages.items():
         with pytest.raises(ValueError, match=message):
             call(model, sample.video, given)
+
+
+def test_queries_that_run_from_0_to_1_are_refused():
+    shares = [[0, 0.2, 0.7], [3, 1.0, 0.0]]
+    with pytest.raises(ValueError, match="from 0 to 1; multiply x by the width, 64, and y by the height, 48"):
+        parse_queries(shares, (48, 64))
+    for pixels in (shares[:1], [*shares, [0, 1.5, 0.5]], [[0, 0.5, 0.5], [4, 0.5, 0.5]]):
+        assert len(parse_queries(pixels, (48, 64)).xy) == len(pixels)
