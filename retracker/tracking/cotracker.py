@@ -1,6 +1,6 @@
 """ReTracker behind the interface of CoTracker's predictors."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import torch
@@ -10,18 +10,20 @@ from torch import Tensor, nn
 
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
+from retracker.media.resizing import Size
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.clips import ClipTracker
 from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.queries import Dense, Layout, parse_queries
+from retracker.tracking.queries import Dense, check_inside, parse_queries
 from retracker.tracking.video import track
 from retracker.types import Tracks
 
 POINTS_AT_ONCE = 4096  # limits memory in the dense mode: each point takes about 60 KB
 # Floats that stay below it do not run from 0 to 255. It leaves room for resampling and normalisation.
 DARKEST_WHITE = 4.0
+BORDER_PX = 0.5  # so far before 0 does CoTracker's first pixel begin
 
 
 class CoTrackerPredictor(nn.Module):
@@ -39,7 +41,9 @@ class CoTrackerPredictor(nn.Module):
     * The dense mode (neither queries nor a grid) tracks the centre of every pixel, in row-major order.
       CoTracker takes every (W // 80)-th pixel in turn, and omits the last pixels of each row.
     * The video may also be uint8, or floats from 0 to 1, which are read as ``retracker.track`` reads them.
-    * Queries that are not finite, lie outside the frame or have a fractional frame number raise ValueError.
+    * A query more than half a pixel beyond the frame stays where it is, and is never visible. CoTracker
+      guesses its motion from that of the other points.
+    * Queries that are not finite, have a fractional frame number or all run from 0 to 1 raise ValueError.
     """
 
     def __init__(
@@ -81,17 +85,18 @@ class CoTrackerPredictor(nn.Module):
         Raises:
             ValueError: If the video, the queries or the mask are invalid.
         """
-        queries_per_video: Iterable[Tensor | Layout]
-        if queries is not None or grid_size > 0:
-            queries_per_video = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
-        else:
-            queries_per_video = len(video) * [Dense(frame=grid_query_frame)]
+        size = video.shape[-2], video.shape[-1]
+        if queries is None and grid_size < 1:
+            check_room(size[0] * size[1], video.shape[1])
+            queries = Dense(frame=grid_query_frame).queries(size).expand(len(video), -1, -1)
+        tables = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
+        framed = [_FramedQueries(table, size) for table in tables]
         clips = video if _has_small_floats(video) else _as_uint8(video)
         results = [
-            track(self.model, clip, points, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
-            for clip, points in zip(clips, queries_per_video, strict=True)
+            track(self.model, clip, points.table, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
+            for clip, points in zip(clips, framed, strict=True)
         ]
-        return _batch(results, video.device)
+        return _batch(results, framed, video.device)
 
 
 class CoTrackerOnlinePredictor(nn.Module):
@@ -119,6 +124,7 @@ class CoTrackerOnlinePredictor(nn.Module):
         self.model = _net(model, checkpoint)
         self.step = window_len // 2  # frames from the start of one chunk to the next
         self._streams: list[ClipTracker] = []
+        self._framed: list[_FramedQueries] = []
         self._start = 0  # the first frame of the next chunk
         self._num_frames = 0  # tracked so far
         self._from_0_to_1 = True  # as far as the chunks have shown
@@ -156,7 +162,8 @@ class CoTrackerOnlinePredictor(nn.Module):
                 raise ValueError("expected queries or a grid_size of at least 1, got neither")
             queries = _queries(video_chunk, queries, grid_size, grid_query_frame)
             height, width = video_chunk.shape[-2:]
-            parsed = [parse_queries(table, (height, width)) for table in queries]
+            self._framed = [_FramedQueries(table, (height, width)) for table in queries]
+            parsed = [parse_queries(points.table, (height, width)) for points in self._framed]
             self._streams = [ClipTracker(OnlineTracker(self.model), points) for points in parsed]
             self._start = 0
             self._num_frames = 0
@@ -175,7 +182,8 @@ class CoTrackerOnlinePredictor(nn.Module):
                 stream.step(t, frame)
         self._num_frames += new_frames.shape[1]
         self._start += self.step
-        return _batch([stream.tracks(self._num_frames) for stream in self._streams], video_chunk.device)
+        results = [stream.tracks(self._num_frames) for stream in self._streams]
+        return _batch(results, self._framed, video_chunk.device)
 
     def _scaled(self, chunk: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
         """All chunks are scaled alike: a dark one of a video from 0 to 255 stays dark."""
@@ -186,6 +194,26 @@ class CoTrackerOnlinePredictor(nn.Module):
             got = f"{chunk.min():.3g} to {chunk.max():.3g}"
             raise ValueError(f"expected RGB values from 0 to 255, or from 0 to 1, got {got}")
         return _as_uint8(255 * chunk.float())
+
+
+class _FramedQueries:
+    """The queries of one video, moved into its frame, since the tracker accepts no others."""
+
+    def __init__(self, queries: Num[Tensor, "N 3"], size: Size) -> None:
+        queries = queries.detach().cpu().double()
+        self._given = queries[:, 1:].float()
+        check_inside(self._given, None)
+        corner = self._given.new_tensor(size[::-1])
+        nearest = self._given.clamp(min=0).minimum(corner)
+        self._offset = self._given - nearest
+        self._is_beyond = (self._offset.abs() > BORDER_PX).any(-1)
+        xy = torch.where(self._is_beyond[:, None], corner / 2, nearest)  # those only keep their columns
+        self.table = torch.cat([queries[:, :1], xy], dim=-1)
+
+    def moved_back(self, result: Tracks) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
+        """The positions and the visibility of the queries as they were given."""
+        tracks = torch.where(self._is_beyond[:, None], self._given, result.tracks.cpu() + self._offset)
+        return tracks, result.visible.cpu() & ~self._is_beyond
 
 
 def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
@@ -243,8 +271,7 @@ def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
 
 
 def _batch(
-    results: Sequence[Tracks], device: torch.device
+    results: Sequence[Tracks], framed: Sequence[_FramedQueries], device: torch.device
 ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-    tracks = torch.stack([result.tracks for result in results])
-    visible = torch.stack([result.visible for result in results])
-    return tracks.to(device), visible.to(device)
+    tracks, visible = zip(*map(_FramedQueries.moved_back, framed, results), strict=True)
+    return torch.stack(tracks).to(device), torch.stack(visible).to(device)

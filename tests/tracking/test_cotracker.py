@@ -134,3 +134,22 @@ def test_chunks_from_0_to_1_give_the_tracks_of_those_from_0_to_255(model, sample
     online = CoTrackerOnlinePredictor(model, window_len=4)
     whole, shares = (demo(online, frames, queries[None])[-1][0] for frames in (video, video / 255))
     assert torch.equal(whole, shares)
+
+
+@pytest.mark.parametrize("is_online", [False, True])
+def test_queries_beyond_the_frame_stay_hidden_and_change_no_other_track(model, batch, is_online):
+    def predict(queries):
+        if not is_online:
+            return CoTrackerPredictor(model)(batch[:1], queries=queries[None])
+        online = CoTrackerOnlinePredictor(model)
+        online(batch[:1], is_first_step=True, queries=queries[None])
+        return online(batch[:1])
+
+    queries = torch.tensor([[0, 30, 20], [1, -0.25, 40], [0, -7, 20], [2, 30, 900]])
+    (tracks,), (visible,) = predict(queries)
+    (inner,), (is_seen,) = predict(torch.tensor([[0.0, 30, 20], [1, 0, 40]]))
+    torch.testing.assert_close(tracks[:, :2], inner + torch.tensor([[0, 0], [-0.25, 0]]))
+    assert torch.equal(visible[:, :2], is_seen) and visible[1, 1]
+    assert (tracks[:, 2:] == queries[2:, 1:]).all() and not visible[:, 2:].any()
+    with pytest.raises(ValueError, match=r"query 1 at \(inf, 3\): expected finite"):
+        predict(torch.tensor([[0, -7, 20], [0, torch.inf, 3]]))
