@@ -11,8 +11,8 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Float, Int
 
+from retracker.media.timing import UNKNOWN_FPS
 from retracker.media.track_files import distinct_names, frame_numbers
-from retracker.media.video import UNKNOWN_FPS
 from retracker.types import VideoTracks
 
 ESCAPED = str.maketrans({letter: f"\\{letter}" for letter in '\\"{}[]$'})  # of Tcl, in which Nuke writes
@@ -48,7 +48,7 @@ def after_effects(result: VideoTracks, _video: str) -> str:
     After Effects counts frames from 0 on and px from the upper left corner.
     """
     (height, width), points = _keyframes(result)
-    played = result.playback_fps or result.fps or float(UNKNOWN_FPS)
+    played = result.playback_fps or result.fps or UNKNOWN_FPS
     fps = played * _stride(result)  # of the video, not of what was tracked
     about = {"Units Per Second": f"{fps:.6g}", "Source Width": width, "Source Height": height}
     about |= {"Source Pixel Aspect Ratio": 1, "Comp Pixel Aspect Ratio": 1}

@@ -39,10 +39,9 @@ from retracker.media.image import (
 )
 from retracker.media.layout import planar
 from retracker.media.series import find_series, order_listed
-from retracker.media.timing import check_fps, is_watchable
+from retracker.media.timing import UNKNOWN_FPS, check_fps, is_watchable
 from retracker.media.video import (
     SQUARE,
-    UNKNOWN_FPS,
     count_frames,
     iterate_frames,
     iterate_timed,
@@ -121,7 +120,7 @@ class FrameSource(ABC):
     @property
     def playback_fps(self) -> float:
         """The rate at which the source's frames are played."""
-        return self.fps if self.fps and is_watchable(self.fps) else float(UNKNOWN_FPS)
+        return self.fps if self.fps and is_watchable(self.fps) else UNKNOWN_FPS
 
     def name(self, index: int) -> str:
         """A frame's name for messages."""

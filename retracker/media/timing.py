@@ -14,6 +14,7 @@ MIN_SLOW_FPS = 90.0  # from this rate on, a recording with sound may be slow mot
 SAME_RATE = 1.1  # rates within this factor of each other are taken for the same
 TAIL_BYTES = 2**16  # at the end of a file, in which Sony's and Samsung's cameras describe the recording
 SAMSUNG_SLOW = frozenset({0x0890, 0x0B00})  # the types of the records SlowMotion_Data, Super_SlowMotion_Data
+UNKNOWN_FPS = 25.0  # at which frames without a rate are played; nothing is measured by it
 WATCHABLE_FPS = (5.0, 60.0)  # image sequences are played in real time if their rate is in this range
 
 

@@ -1,11 +1,9 @@
 """Reading videos as RGB tensors, frame by frame or whole, through FFmpeg's libraries (PyAV)."""
 
-import re
 import warnings
 from bisect import bisect_left, bisect_right
-from collections import Counter
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
@@ -15,48 +13,31 @@ from pathlib import Path
 from typing import NamedTuple
 
 import av
-import cv2
 import numpy as np
 import torch
 from av.container import InputContainer
-from av.sidedata.sidedata import Type as SideData
-from av.stream import Disposition
 from av.video.frame import PictureType
 from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.media.files import existing_file
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.layout import as_frame, planar
 from retracker.media.seeking import SeekTable, known_video
 from retracker.media.timing import ANDROID_TAG, stored_slowdown, usual_rate
+from retracker.media.video_pixels import deep_pixels, is_deep, orientation, rgb_pixels
+from retracker.media.video_streams import as_fraction, open_stream, stream_rate
 from retracker.media.video_writer import DRAWN as DRAWN
 from retracker.media.video_writer import VideoWriter as VideoWriter
 from retracker.media.video_writer import write_video as write_video
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
-UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
 SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
-FULL_CHROMA = ("yuv444p", "yuvj444p")  # FFmpeg converts these faster to planes of RGB, with the same values
-NO_CHROMA = 128
-COLOUR_TAGS = ("colorspace", "color_range", "color_primaries", "color_trc")  # of a frame
-STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
-LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 RATE_PACKETS = 120  # that are read to find the usual step between frames
 COMPARED_PACKETS = 10
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
-UNSPECIFIED = 2  # the code for none of the standards
-LARGEST_JPEG = 2**25  # bytes, of a frame
-JPEG_HEADER = 24  # bytes at the start that the frames of a stream share, but a photograph's previews do not
-FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
-    **dict.fromkeys("czi dcm ims lif nd2 oib oif oir vsi zvi".split(), "export it as TIFF, as Fiji can"),
-    **dict.fromkeys(
-        "h5 hdf5 mat npy npz".split(), "load the array in Python, and pass it to retracker.track"
-    ),
-}
 
 Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the bool: whether it replaces a lost frame
 Numbered = tuple[int, UInt8[Tensor, "3 H W"]]
@@ -121,7 +102,7 @@ def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H 
     time, last_stamp, shift = None, 0.0, 0.0
     for stream, frame, repeated in _decode(path):
         if time is None:
-            form, step = stream.container.format, 1 / float(_rate(stream))
+            form, step = stream.container.format, 1 / float(stream_rate(stream))
             may_restart = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
             is_avi, longest_gap = form.name == "avi", LONGEST_GAP if may_restart else inf
         ticks = frame.dts if is_avi else frame.pts  # AVI stores only the decoding order
@@ -142,8 +123,8 @@ def probe(path: str | Path) -> VideoInfo:
     with closing(_decode(path)) as frames:
         stream, first, _ = next(frames)
         height, width = first.height, first.width
-        aspect = _fraction(stream.sample_aspect_ratio or SQUARE)
-        if _orientation(first)[0]:
+        aspect = as_fraction(stream.sample_aspect_ratio or SQUARE)
+        if orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
         count = stream.frames or None
         fps, slowdown = _playback(Path(path), stream)
@@ -154,7 +135,7 @@ def probe(path: str | Path) -> VideoInfo:
 
 def read_comment(path: str | Path) -> str:
     """A video's comment; empty if it has none or cannot be opened."""
-    with suppress(ValueError, OSError), _open(path) as (container, _):
+    with suppress(ValueError, OSError), open_stream(path) as (container, _):
         return container.metadata.get("comment", "")
     return ""
 
@@ -166,15 +147,15 @@ def count_frames(path: str | Path) -> int:
 
 def estimate_frames(path: str | Path) -> int:
     """Estimate the number of frames from the duration, which also files without an index state; else 0."""
-    with _open(path) as (container, stream):
-        return round((container.duration or 0) / av.time_base * _rate(stream))
+    with open_stream(path) as (container, stream):
+        return round((container.duration or 0) / av.time_base * stream_rate(stream))
 
 
 def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
     """The number of frames and their presentation times (s), which are None if packets do not have them."""
     with closing(_decode(path)) as frames:
         lost, first = next((t, frame) for t, (_, frame, repeated) in enumerate(frames) if not repeated)
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
         skipped = max(0, _num_undecodable(times, first) - lost)
@@ -190,7 +171,7 @@ def key_frames(path: str | Path, shares: Iterable[float]) -> Iterator[UInt8[Tens
     """
     colours = VideoReformatter()
     seen = set()
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         for share in shares:
             time = (container.start_time or 0) + share * (container.duration or 0)
             with suppress(av.error.FFmpegError, StopIteration):
@@ -203,7 +184,7 @@ def key_frames(path: str | Path, shares: Iterable[float]) -> Iterator[UInt8[Tens
 
 def has_packets_of_one_size(path: str | Path) -> bool:
     """Tell whether its first frames take the same room, whatever they show, as uncompressed ones do."""
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         sizes = [packet.size for packet in islice(container.demux(stream), COMPARED_PACKETS) if packet.size]
     return len(set(sizes)) < 2
 
@@ -247,7 +228,7 @@ def _num_undecodable(times: list[int], first: av.VideoFrame) -> int:
 def _frames_from_keys(path: str | Path, wanted: list[int]) -> Iterator[Numbered]:
     """Decode the wanted frames from the key frames before them, for as long as their numbers are certain."""
     colours = VideoReformatter()
-    with _open(path) as (container, stream), suppress(av.error.FFmpegError):
+    with open_stream(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.codec_context.thread_type = "AUTO"
         known = known_video(Path(path))
         table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
@@ -311,7 +292,7 @@ def _stores_only_order(stream: av.VideoStream) -> bool:
 def _decode(path: str | Path) -> Generator[Decoded]:
     """Frames in presentation order."""
     first, count, packets = None, 0, []
-    with _open(path) as (container, stream), suppress(av.error.FFmpegError):
+    with open_stream(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.codec_context.thread_type = "AUTO"
         for packet in container.demux(stream):
             if packet.has_sidedata("encryption_info"):
@@ -334,14 +315,14 @@ def _decode(path: str | Path) -> Generator[Decoded]:
 
 def _decode_damaged(path: str | Path) -> Iterator[Decoded]:
     """Decode a damaged file; a lost frame is replaced by the previous one."""
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
     number: dict[int | None, int] = {time: t for t, time in enumerate(times)}
     last, start, count = None, 0, 0
     damaged: list[int] = []
     try:
-        with _open(path) as (container, stream):
+        with open_stream(path) as (container, stream):
             for frame, failed in _decode_packets(container, stream):
                 last = last or frame
                 if last is None:
@@ -390,77 +371,12 @@ def _decode_packets(
     yield None, failed
 
 
-@contextmanager
-def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
-    """A container and its video stream; FFmpeg's errors, also in the body, become ValueError."""
-    # An absolute path: FFmpeg would read "12:" of 12:30.mp4 as a protocol.
-    name = str(existing_file(path).resolve())
-    try:
-        form = "mjpeg" if _holds_several_jpegs(Path(name)) else None
-        with av.open(name, format=form) as container:
-            if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
-                raise ValueError(f"{path}: cannot be read as a video (it is text)")
-            if not container.streams.video:
-                raise ValueError(f"{path}: holds no video stream")
-            videos = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
-            if not videos:
-                raise ValueError(f"{path}: holds no video, only a still image (a cover or a thumbnail)")
-            video = videos[0] if len(videos) == 1 else _main_stream(name, videos)
-            if video.codec_context is None:
-                raise ValueError(f"{path}: its video codec is not known")
-            yield container, video
-    except av.error.FFmpegError as error:
-        reason = (error.strerror or type(error).__name__).lower()
-        with open(name, "rb") as file:
-            if file.read(8)[4:] == b"ftyp":  # MP4 and MOV, whose index is written last
-                reason = "its index is missing or damaged, as when a recording or a download was cut off"
-        reason = FOREIGN_ENDINGS.get(Path(path).suffix.lower()[1:], reason)
-        raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
-
-
-def _holds_several_jpegs(path: Path) -> bool:
-    """Whether a file that FFmpeg would take for one photograph, by its name, is a stream of them."""
-    if path.suffix.lower() not in (".jpg", ".jpeg"):
-        return path.suffix.lower() == ".mpo"
-    with path.open("rb") as file:
-        content = file.read(LARGEST_JPEG)
-    return b"\xff\xd9" + content[:JPEG_HEADER] in content  # one ends, and one like it begins
-
-
-def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
-    """The stream that moves, if only one does; else that marked as default, or the largest."""
-    with av.open(name) as ahead:
-        packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
-        count = Counter(packet.stream_index for packet in packets if packet.size)
-
-    def rank(stream: av.VideoStream) -> tuple[bool, bool, int]:
-        is_default = bool(stream.disposition & Disposition.default)
-        return count[stream.index] > 1, is_default, stream.codec_context.width * stream.codec_context.height
-
-    main = max(streams, key=rank)
-    if (num_moving := sum(count[stream.index] > 1 for stream in streams)) > 1:
-        chosen = f"stream {main.index} ({main.codec_context.width} x {main.codec_context.height} px)"
-        warnings.warn(f"{name}: holds {num_moving} videos; only {chosen} is read", stacklevel=1)
-    return main
-
-
-def _rate(stream: av.VideoStream) -> Fraction:
-    rate, most = stream.average_rate, stream.base_rate
-    if rate and most and rate >= 2 * most:  # DV's header counts ticks
-        rate = most
-    return _fraction(rate or stream.guessed_rate or UNKNOWN_FPS)
-
-
-def _fraction(ratio: av.AVRational | Fraction) -> Fraction:
-    return Fraction(ratio.numerator, ratio.denominator)
-
-
 def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:
     """The rate at which a video plays, and how many times slower than real time that is."""
-    average = fps = float(_rate(stream))
+    average = fps = float(stream_rate(stream))
     tags = stream.container.metadata | stream.metadata
     if ANDROID_TAG in tags:  # its rate counts the frames that were dropped, unlike the average
-        with _open(path) as (container, same), suppress(av.error.FFmpegError):
+        with open_stream(path) as (container, same), suppress(av.error.FFmpegError):
             packets = _packets(islice(container.demux(same), RATE_PACKETS))
             times = [float(ticks * (same.time_base or 0)) for ticks in _presentation_times(same, packets)]
             fps = usual_rate(times, float(stream.base_rate or average))
@@ -468,91 +384,22 @@ def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:
     return average if slowdown == 1 else fps, slowdown
 
 
-def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:
-    """The display matrix, rounded to right angles: whether to transpose, and the signs of both axes."""
-    if SideData.DISPLAYMATRIX not in frame.side_data:
-        return False, 1, 1
-    a, b, _, c, d, *_ = np.frombuffer(bytes(frame.side_data[SideData.DISPLAYMATRIX]), np.int32).tolist()
-    sideways = abs(b) + abs(c) > abs(a) + abs(d)
-    down, right = (b, c) if sideways else (d, a)
-    return sideways, -1 if down < 0 else 1, -1 if right < 0 else 1
-
-
 def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path) -> UInt8[Tensor, "3 H W"]:
     """A frame of the video at ``path``, upright and in RGB."""
     try:
-        if _is_deep(frame.format):
+        if is_deep(frame.format):
             state = Path(path).stat()
             levels = _levels(Path(path).resolve(), (state.st_size, state.st_mtime_ns))
-            pixels = to_bytes(_deep_pixels(frame, colours), levels)
+            pixels = to_bytes(deep_pixels(frame, colours), levels)
             pixels = pixels if pixels.ndim == 3 else np.dstack([pixels] * 3)
         else:
-            pixels = _rgb_pixels(frame, colours)
+            pixels = rgb_pixels(frame, colours)
     except av.error.FFmpegError as error:
         raise ValueError(f"{path}: its pixels ({frame.format.name}) cannot be converted to RGB") from error
-    sideways, down, right = _orientation(frame)
+    sideways, down, right = orientation(frame)
     upright = (pixels.swapaxes(0, 1) if sideways else pixels)[::down, ::right]
     is_shared = frame.format.name == "rgb24"  # with the decoder, which may build the next frame on it
     return as_frame(upright.copy() if is_shared else np.ascontiguousarray(upright))
-
-
-def _rgb_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> UInt8[np.ndarray, "H W 3"]:
-    if frame.format.name not in FULL_CHROMA:
-        return _converted(frame, colours, "rgb24").to_ndarray()
-    # FFmpeg stores a monochrome camera's video like this, and converts it as slowly as it decodes it.
-    luma, *chroma = _planes(frame)
-    if all(plane.min() == NO_CHROMA == plane.max() for plane in chroma):
-        tags = tuple(getattr(frame, name) for name in COLOUR_TAGS)
-        if (greys := _greys(frame.format.name, tags)) is not None:
-            return cv2.cvtColor(cv2.LUT(luma, greys), cv2.COLOR_GRAY2RGB)
-    green, blue, red = _planes(_converted(frame, colours, "gbrp"))
-    return cv2.merge([red, green, blue])
-
-
-def _planes(frame: av.VideoFrame) -> list[UInt8[np.ndarray, "H W"]]:
-    """View the planes of a frame that has a byte for each pixel in each, without their padding."""
-    return [np.asarray(plane, np.uint8).reshape(frame.height, -1)[:, : frame.width] for plane in frame.planes]
-
-
-@lru_cache(maxsize=16)
-def _greys(pixel_format: str, tags: tuple[int, ...]) -> UInt8[np.ndarray, " 256"] | None:
-    """Ask FFmpeg for the grey level of each luma without chroma; None if these ``COLOUR_TAGS`` tint it."""
-    ramp = av.VideoFrame(256, 1, pixel_format)
-    for name, value in zip(COLOUR_TAGS, tags, strict=True):
-        setattr(ramp, name, value)
-    for plane, values in zip(_planes(ramp), (np.arange(256), NO_CHROMA, NO_CHROMA), strict=True):
-        plane[:] = values
-    levels = np.concatenate(_planes(_converted(ramp, VideoReformatter(), "gbrp")))
-    return levels[0] if (levels == levels[0]).all() else None
-
-
-def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> av.VideoFrame:
-    try:
-        return colours.reformat(frame, format=pixel_format)
-    except av.error.FFmpegError:  # tagged with colours that FFmpeg does not convert; players show it anyway
-        frame.colorspace = frame.color_primaries = frame.color_trc = UNSPECIFIED
-        return colours.reformat(frame, format=pixel_format)
-
-
-def _is_deep(form: av.VideoFormat) -> bool:
-    """Whether pixels are a sensor's counts, which may fill any part of their range; 10-bit YUV's are not."""
-    bits = _bits(form)
-    return bits >= 16 or (bits > 8 and (form.is_rgb or len(form.components) < 3))
-
-
-def _bits(form: av.VideoFormat) -> int:
-    sizes = [component.bits for component in form.components]
-    return sum(sizes) if form.is_bayer else max(sizes, default=8)
-
-
-def _deep_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> np.ndarray:
-    """The stored values, (H, W) or (H, W, 3)."""
-    is_grey = len(frame.format.components) < 3
-    if re.search(r"f(16|32)", frame.format.name):
-        return _converted(frame, colours, "grayf32le" if is_grey else "gbrpf32le").to_ndarray()
-    unused_bits = max(0, 16 - _bits(frame.format))
-    counts: np.ndarray = _converted(frame, colours, "gray16le" if is_grey else "rgb48le").to_ndarray()
-    return counts >> unused_bits
 
 
 @lru_cache(maxsize=64)
@@ -563,14 +410,14 @@ def _levels(path: Path, _state: tuple[int, int]) -> tuple[float, float]:
 
 def _samples(path: Path) -> Iterator[np.ndarray]:
     """The stored values of frames all over a video; only they and what they build on are decoded."""
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         is_key = [packet.is_keyframe for packet in container.demux(stream) if packet.size]
     keys = [0, *(t for t, key in enumerate(is_key) if key)]
     wanted = sample_frames(len(is_key))
     needed = {t for last in wanted for t in range(keys[bisect_right(keys, last) - 1], last + 1)}
 
     colours, num_samples = VideoReformatter(), 0
-    with _open(path) as (container, stream):
+    with open_stream(path) as (container, stream):
         is_due = False  # a decoder may hold frames back
         for t, packet in enumerate(packet for packet in container.demux(stream) if packet.size):
             is_due = is_due or t in wanted
@@ -578,7 +425,7 @@ def _samples(path: Path) -> Iterator[np.ndarray]:
                 frames = packet.decode() if t in needed else []
                 frames += stream.decode(None) if t == wanted[-1] else []
                 if is_due and frames:
-                    yield _deep_pixels(frames[-1], colours)
+                    yield deep_pixels(frames[-1], colours)
                     is_due = False
                     num_samples += 1
     if not num_samples:

@@ -10,6 +10,7 @@ import numpy as np
 
 from retracker.media.resizing import finest_size, resize_to_show, with_square_pixels
 from retracker.media.sources import FrameSource
+from retracker.media.timing import UNKNOWN_FPS
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
     TRACK_FORMATS,
@@ -20,7 +21,6 @@ from retracker.media.track_formats import (
 )
 from retracker.media.tracked_images import absolute
 from retracker.media.units import Motion
-from retracker.media.video import UNKNOWN_FPS
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
 from retracker.results.review import write_stretches
 from retracker.results.tracked_frames import (
@@ -124,5 +124,5 @@ def _save_with_frames(
         numbered = enumerate(progress(frames, "drawing", num_frames))
         drawn = (with_square_pixels(overlay.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
         played = as_played(result)
-        fps = played.fps or float(UNKNOWN_FPS)
+        fps = played.fps or UNKNOWN_FPS
         write_video(path, in_bursts(drawn), fps, uneven_times(played), DRAWN, FOR_WATCHING)

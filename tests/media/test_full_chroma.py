@@ -4,7 +4,7 @@ import av
 import numpy as np
 import pytest
 
-from retracker.media import video
+from retracker.media import video_pixels
 from retracker.media.video import read_video
 
 
@@ -42,5 +42,5 @@ def test_grey_and_coloured_frames_have_the_pixels_that_ffmpeg_gives(tmp_path, ma
 def test_ffmpeg_converts_no_frame_of_a_monochrome_video(tmp_path, monkeypatch):
     path = write_lossless(tmp_path / "a.mp4", monochrome(2), "colormatrix=undef")
     first, _ = read_video(path)
-    monkeypatch.delattr(video, "_converted")
+    monkeypatch.delattr(video_pixels, "_converted")
     assert read_video(path)[0].equal(first)

@@ -246,8 +246,8 @@ IN_EVERY_FRAME = [Label("nose", t, 5.0, 6.0) for t in SHUFFLED]
 @pytest.fixture
 def openings(monkeypatch):
     """Grows whenever a video is opened."""
-    paths, usual = [], video_module._open
-    monkeypatch.setattr(video_module, "_open", lambda path: paths.append(path) or usual(path))
+    paths, usual = [], video_module.open_stream
+    monkeypatch.setattr(video_module, "open_stream", lambda path: paths.append(path) or usual(path))
     return paths
 
 

@@ -14,6 +14,7 @@ from retracker.media import video as video_module
 from retracker.media.camera import open_camera
 from retracker.media.resizing import with_square_pixels
 from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video, write_video
+from retracker.media.video_pixels import FULL_CHROMA
 from retracker.media.video_writer import FOR_WATCHING
 
 
@@ -394,7 +395,7 @@ def test_a_video_that_was_replaced_is_read_anew(tmp_path):
         assert numbers(found[length - 1][None]) == [length - 1]
 
 
-@pytest.mark.parametrize("pixel_format", video_module.FULL_CHROMA)
+@pytest.mark.parametrize("pixel_format", FULL_CHROMA)
 @pytest.mark.parametrize("matrix", ["undef", "bt709"])
 def test_full_chroma_is_read_as_ffmpeg_converts_it(tmp_path, pixel_format, matrix):
     options = {"x264-params": f"colormatrix={matrix}"}

@@ -11,7 +11,8 @@ from torch import Tensor
 
 from retracker.media.camera import open_camera, source_name
 from retracker.media.sources import FrameStream, Window
-from retracker.media.video import UNKNOWN_FPS, VideoWriter
+from retracker.media.timing import UNKNOWN_FPS
+from retracker.media.video import VideoWriter
 from retracker.tracking.live import FrameGrabber
 
 
@@ -30,7 +31,7 @@ class LiveSource(FrameStream):
 
     @property
     def playback_fps(self) -> float:
-        return self.fps or float(UNKNOWN_FPS)
+        return self.fps or UNKNOWN_FPS
 
     def _latest(self) -> Iterator:
         start = None
