@@ -273,5 +273,5 @@ def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
 def _batch(
     results: Sequence[Tracks], framed: Sequence[_FramedQueries], device: torch.device
 ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-    tracks, visible = zip(*map(_FramedQueries.moved_back, framed, results), strict=True)
+    tracks, visible = zip(*map(_FramedQueries.moved_back, framed, results, strict=True), strict=True)
     return torch.stack(tracks).to(device), torch.stack(visible).to(device)

@@ -41,7 +41,7 @@ PREDICT = {
     "expected a first step with 1 videos before, it had 0": {},
     "queries or a grid_size of at least 1": FIRST | {"grid_size": 0},
     r"shape \(1, N, 3\) = \(t, x, y\), got \(2, 5, 3\)": FIRST | {"queries": torch.zeros(2, 5, 3)},
-    r"query 0 at \(65, 1\) lies outside": FIRST | {"queries": torch.tensor([[[0.0, 65.0, 1.0]]])},
+    r"query 0 at \(nan, 1\): expected finite": FIRST | {"queries": torch.tensor([[[0.0, nan, 1.0]]])},
 }
 VERIFY = {
     "geometry: expected one of homography, fundamental, essential, got 'affine'": {"kind": "affine"},
