@@ -73,6 +73,8 @@ def curves_json(measurement: Measurement, keys: Sequence[int], quantity: str, ag
 
 def doubtful_json(measurement: Measurement, ids: Sequence[int], quantity: str, against: str) -> Json:
     """List the indices of each curve's doubtful values, by the ids of its points with commas between."""
+    if quantity == "angular_velocity" and measurement.times is None:
+        return {}
     if quantity in measurement.curves:
         owners = list(map(str, ids))
     elif quantity in OF_GROUPS and measurement.groups(quantity):

@@ -565,5 +565,5 @@ class Demo:
             state = changes_json(session, since) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
-        video |= {"slowdown": clip.slowdown, "lacks_rate": clip.lacks_rate}
+        video |= {"slowdown": clip.slowdown, "lacks_rate": clip.lacks_rate, "has_fps": clip.has_fps}
         return JSONResponse(state | video | more | {"job": progress_of(session)})

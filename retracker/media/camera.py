@@ -26,8 +26,8 @@ TimedFrames = Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]
 class CameraStream:
     """Yields (seconds since the first frame, RGB frame)."""
 
-    def __init__(self, fps: float, frames: TimedFrames) -> None:
-        self.fps = fps if isfinite(fps) and fps > 0 else None  # None: unknown
+    def __init__(self, fps: float | None, frames: TimedFrames) -> None:
+        self.fps = fps if fps and isfinite(fps) and fps > 0 else None  # None: unknown
         self._frames = frames
 
     def __iter__(self) -> TimedFrames:

@@ -166,13 +166,13 @@ class VideoFile(FrameSource):
 
     @property
     def playback_fps(self) -> float:
-        return self._info.fps
+        return self._info.playback_fps
 
     def timed(self) -> Iterator[TimedFrame]:
         for index, (time, frame) in enumerate(self.window.take(iterate_timed(self.path))):
             if index in self._expected:
                 self._kept[index] = planar(frame)
-            yield time / self._info.slowdown, frame
+            yield None if self.fps is None else time / self._info.slowdown, frame
 
     def expect(self, indices: Sequence[int]) -> None:
         self._expected = indices
@@ -332,7 +332,8 @@ class Retimed(FrameSource):
 
     @property
     def playback_fps(self) -> float:
-        return self._source.playback_fps if isinstance(self._source, VideoFile) else super().playback_fps
+        is_played = isinstance(self._source, VideoFile) and self._source.fps is not None
+        return self._source.playback_fps if is_played else super().playback_fps
 
     def timed(self) -> Iterator[TimedFrame]:
         return ((self.window.number(index) / self.fps, frame) for index, frame in enumerate(self._source))

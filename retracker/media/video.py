@@ -24,9 +24,9 @@ from torch import Tensor
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.layout import as_frame, planar
 from retracker.media.seeking import SeekTable, known_video
-from retracker.media.timing import ANDROID_TAG, stored_slowdown, usual_rate
+from retracker.media.timing import ANDROID_TAG, UNKNOWN_FPS, stored_slowdown, usual_rate
 from retracker.media.video_pixels import deep_pixels, is_deep, orientation, rgb_pixels
-from retracker.media.video_streams import as_fraction, open_stream, stream_rate
+from retracker.media.video_streams import as_fraction, is_bare, open_stream, stream_rate
 from retracker.media.video_writer import DRAWN as DRAWN
 from retracker.media.video_writer import VideoWriter as VideoWriter
 from retracker.media.video_writer import write_video as write_video
@@ -49,19 +49,27 @@ class VideoInfo:
 
     height: int  # px, upright
     width: int
-    fps: float  # of playback
+    fps: float | None  # of playback; None: the file does not state it
     num_frames: int | None  # as its index declares (if fragmented: of the first fragment); None without one
     pixel_aspect: Fraction  # a pixel's width by its height, upright
     slowdown: float = 1.0  # seconds of playback for a real second: 8 for slow motion, below 1 for time-lapse
+    is_bare: bool = False  # the file has no timestamps; up to release 0.8, its rate was taken to be 25
 
     @property
-    def capture_fps(self) -> float:
+    def capture_fps(self) -> float | None:
         """The rate at which the frames were taken, as far as the file tells."""
-        return self.fps * self.slowdown
+        return self.fps and self.fps * self.slowdown
+
+    @property
+    def playback_fps(self) -> float:
+        """The rate at which to play the video, also if it states none."""
+        return self.fps or UNKNOWN_FPS
 
 
-def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[Tensor, "T 3 H W"], float]:
-    """Read a whole video into memory, or its first ``max_frames`` frames; also its frames per second."""
+def read_video(
+    path: str | Path, max_frames: int | None = None
+) -> tuple[UInt8[Tensor, "T 3 H W"], float | None]:
+    """Read a whole video into memory, or its first ``max_frames`` frames; also its rate, if it states one."""
     return torch.stack(list(islice(iterate_video(path), max_frames))), probe(path).fps
 
 
@@ -95,6 +103,7 @@ def iterate_video(path: str | Path) -> Iterator[UInt8[Tensor, "3 H W"]]:
 def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
     """Yield (timestamp in s, frame); timestamps increase strictly, also if the file's are missing or jump.
 
+    They are those of playback, so they say nothing of the recording if the file states no rate.
     Unlike those of ``iterate_video``, the frames keep their channels interleaved in memory.
     """
     # PyAV's shared reformatter has threads, and would hang in a forked process.
@@ -102,11 +111,11 @@ def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H 
     time, last_stamp, shift = None, 0.0, 0.0
     for stream, frame, repeated in _decode(path):
         if time is None:
-            form, step = stream.container.format, 1 / float(stream_rate(stream))
+            form, step = stream.container.format, 1 / float(stream_rate(stream) or UNKNOWN_FPS)
             may_restart = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
             is_avi, longest_gap = form.name == "avi", LONGEST_GAP if may_restart else inf
         ticks = frame.dts if is_avi else frame.pts  # AVI stores only the decoding order
-        if repeated or ticks is None or not frame.time_base:
+        if repeated or ticks is None or is_bare(stream) or not frame.time_base:
             time = 0.0 if time is None else time + step
         else:
             stamp = float(ticks * frame.time_base)
@@ -128,9 +137,15 @@ def probe(path: str | Path) -> VideoInfo:
             height, width, aspect = width, height, 1 / aspect
         count = stream.frames or None
         fps, slowdown = _playback(Path(path), stream)
-    return VideoInfo(
-        height=height, width=width, fps=fps, num_frames=count, pixel_aspect=aspect, slowdown=slowdown
-    )
+        return VideoInfo(
+            height=height,
+            width=width,
+            fps=fps,
+            num_frames=count,
+            pixel_aspect=aspect,
+            slowdown=slowdown,
+            is_bare=is_bare(stream),
+        )
 
 
 def read_comment(path: str | Path) -> str:
@@ -148,7 +163,7 @@ def count_frames(path: str | Path) -> int:
 def estimate_frames(path: str | Path) -> int:
     """Estimate the number of frames from the duration, which also files without an index state; else 0."""
     with open_stream(path) as (container, stream):
-        return round((container.duration or 0) / av.time_base * stream_rate(stream))
+        return round((container.duration or 0) / av.time_base * (stream_rate(stream) or 0))
 
 
 def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
@@ -159,7 +174,7 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
         skipped = max(0, _num_undecodable(times, first) - lost)
-        if not stream.time_base or container.format.name == "avi":  # AVI stores only the order
+        if not stream.time_base or is_bare(stream) or container.format.name == "avi":  # only the order
             return len(packets) - skipped, None
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
 
@@ -371,9 +386,11 @@ def _decode_packets(
     yield None, failed
 
 
-def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:
+def _playback(path: Path, stream: av.VideoStream) -> tuple[float | None, float]:
     """The rate at which a video plays, and how many times slower than real time that is."""
-    average = fps = float(stream_rate(stream))
+    if (rate := stream_rate(stream)) is None:
+        return None, 1.0
+    average = fps = float(rate)
     tags = stream.container.metadata | stream.metadata
     if ANDROID_TAG in tags:  # its rate counts the frames that were dropped, unlike the average
         with open_stream(path) as (container, same), suppress(av.error.FFmpegError):

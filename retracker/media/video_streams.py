@@ -13,10 +13,11 @@ from av.container import InputContainer
 from av.stream import Disposition
 
 from retracker.media.files import existing_file
-from retracker.media.timing import UNKNOWN_FPS
 
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
+UNTIMED_FORMATS = ("image2", "ser")  # FFmpeg does not mark them so
+CLOCK_RATE = 1000  # per s: from here on, a stream's header names the ticks of a clock, not its frames
 LARGEST_JPEG = 2**25  # bytes, of a frame
 JPEG_HEADER = 24  # bytes at the start that the frames of a stream share, but a photograph's previews do not
 FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
@@ -81,11 +82,25 @@ def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
     return main
 
 
-def stream_rate(stream: av.VideoStream) -> Fraction:
+def is_bare(stream: av.VideoStream) -> bool:
+    """Whether a file only strings frames together. FFmpeg makes up their times, at a rate of its own."""
+    form = stream.container.format
+    has_no_times = form.flags & av.format.Flags.no_timestamps.value  # type: ignore[operator]  # an int
+    return bool(has_no_times) or form.name in UNTIMED_FORMATS or form.name.endswith("_pipe")
+
+
+def stream_rate(stream: av.VideoStream) -> Fraction | None:
+    """The frames per second that a file states; None if it states none."""
     rate, most = stream.average_rate, stream.base_rate
+    if is_bare(stream):
+        rate = stream.codec_context.framerate
+        if rate and rate >= CLOCK_RATE:  # MPEG-4 then counts these ticks for each frame
+            rate = most if stream.codec_context.name == "mpeg4" else rate
+        return as_fraction(rate) if rate and rate < CLOCK_RATE else None
     if rate and most and rate >= 2 * most:  # DV's header counts ticks
         rate = most
-    return as_fraction(rate or stream.guessed_rate or Fraction(UNKNOWN_FPS))
+    rate = rate or stream.guessed_rate
+    return as_fraction(rate) if rate else None
 
 
 def as_fraction(ratio: av.AVRational | Fraction) -> Fraction:

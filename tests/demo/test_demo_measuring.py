@@ -6,11 +6,16 @@ import io
 import av
 import numpy as np
 import pytest
+import torch
+from camera_files import write_stream
 from PIL import Image
 
 import retracker
 from retracker.media.timing import SAMSUNG_SLOW
 from retracker.media.video import probe, read_video
+from retracker.study.project.clips import open_clip
+from retracker.study.project.opened_tracks import open_tracks
+from retracker.study.project.session import Session
 
 AXES = {"origin": [20, 90], "tilt": 30, "flip_y": True}
 
@@ -155,3 +160,11 @@ def test_slow_motion_is_timed_by_the_rate_that_its_file_notes(open_page, tmp_pat
 def test_what_cannot_be_measured_is_refused(page, path, body, words):
     page.add(0, [5, 5], [9, 9])
     assert words in page.ask("PUT", path, 400, **body)["error"]
+
+
+def test_the_rate_that_an_earlier_release_guessed_is_not_taken_for_the_users(tmp_path):
+    session = Session(open_clip(write_stream(tmp_path / "pi.mjpeg"), "pi.mjpeg"), tmp_path)
+    ones = torch.ones(6, 1)
+    guessed = retracker.TrackResult(tracks=torch.ones(6, 1, 2), visible=ones > 0, confidence=ones, fps=25.0)
+    open_tracks(session, guessed, "pi_tracks.npz")
+    assert len(session.points) == 1 and session.setup.fps is None

@@ -106,8 +106,14 @@ export class Measuring {
     return { ...axes, origin: [point.x[frame], point.y[frame]] };
   }
 
-  // When a frame was taken, s.
+  // Whether the file or the user has stated a frame rate.
+  get isTimed() {
+    return this.view.clip.has_fps || Boolean(this.chosen.fps);
+  }
+
+  // When a frame was taken, s; its number if that is not known.
   timeOf(t) {
+    if (!this.isTimed) return t;
     return this.chosen.fps ? t / this.chosen.fps : this.on.timeOf(t) / this.view.clip.slowdown;
   }
 
@@ -236,8 +242,9 @@ export class Measuring {
     const filed = clip.fps * clip.slowdown;
     const fps = this.chosen.fps ?? filed;
     const rate = fps === clip.fps ? `${rounded(fps)} frames/s` : `filmed at ${rounded(fps)} frames/s, played at ${rounded(clip.fps)}`;
-    $("clip-facts").textContent = `${clip.width} × ${clip.height} px · ${clip.num_frames} frames · ${rate}`;
+    $("clip-facts").textContent = `${clip.width} × ${clip.height} px · ${clip.num_frames} frames · ${this.isTimed ? rate : "rate unknown"}`;
     $("time").textContent = `· ${this.timeOf(t).toFixed(Math.max(2, Math.min(9, Math.ceil(Math.log10(fps)))))} s`;
+    $("time").hidden = !this.isTimed;
     $("measure").textContent = this.chosen.scale ? "Change scale" : "Set scale";
     $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
     $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
@@ -245,7 +252,8 @@ export class Measuring {
     $("wrong").disabled = locked || !points.map.size;
     $("views").classList.toggle("beside", $("plot-large").checked);
     $("rate-missing").hidden = !clip.lacks_rate || this.chosen.fps !== null;
-    $("fps").placeholder = rounded(filed);
+    $("rate-unknown").hidden = this.isTimed;
+    $("fps").placeholder = clip.has_fps ? rounded(filed) : "";
     $("smoothing").placeholder = $("plot-box").hidden ? "auto" : (this.motion.curves.smoothing ?? "auto");
     if (document.activeElement !== $("fps")) $("fps").value = this.chosen.fps ? Number(this.chosen.fps.toPrecision(7)) : "";
     if (document.activeElement !== $("smoothing")) $("smoothing").value = this.chosen.smoothing ?? "";
@@ -333,6 +341,7 @@ export class Measuring {
     const { work, t } = this.view;
     const { quantity, motion } = this;
     const toAdd = quantity === "distance" ? "Press Add distance, and click two points" : "Press Add angle, and click three points";
+    const toTrack = isRate(quantity) && !this.isTimed ? "Enter the camera's rate under Measure" : "Track a point to see its curve";
     this.plot.show({
       title: `${quantity.replace("_", " ")} (${motion.unitOf(quantity)})`,
       across: this.against === "t" ? null : `${this.against} (${motion.unitOf(this.against)})`,
@@ -344,7 +353,8 @@ export class Measuring {
       span: work.span,
       t,
       timeOf: (frame) => this.timeOf(frame),
-      hint: isOfGroups(quantity) && !this.groups.length ? toAdd : "Track a point to see its curve",
+      isTimed: this.isTimed,
+      hint: isOfGroups(quantity) && !this.groups.length ? toAdd : toTrack,
     });
     $("plot-save").disabled = !lines.length || Boolean(this.fit?.error);
   }
@@ -360,6 +370,7 @@ export class Measuring {
     const { points, focus, t } = this.view;
     const { quantity, motion } = this;
     if (quantity === "confidence" && focus) return `of ${focus.title}, mean ${focus.mean.toFixed(2)}`;
+    if (isRate(quantity) && !this.isTimed) return "needs the camera's rate, under Measure";
     const line = isOfGroups(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === this.subject);
     const isCut = quantity !== "confidence" && lines.length > 0 && lines.length < this.moving.length;
     const which = isCut ? `the first ${lines.length} of ${this.moving.length}` : "all";

@@ -26,7 +26,7 @@ export class Plot {
   }
 
   // `look`: { title, lines: [{ name, colour(alpha), values, doubtful: indices, faint }], first: the frame of their first values,
-  //   withZero, wrong: [[first, last]], span, t, timeOf(frame), hint: what to say if there is no curve,
+  //   withZero, wrong: [[first, last]], span, t, timeOf(frame), isTimed: whether that is in s, hint: what to say if there is no curve,
   //   across: the title of the horizontal axis unless that is time; lines then have values `across`, too,
   //   fit: { across, values } }
   show(look) {
@@ -122,9 +122,9 @@ export class Plot {
     for (const { value, words } of ticks(...this.ends, (box.right - box.left) / TICK_GAP.x)) {
       context.fillStyle = GRID;
       context.fillRect(Math.round(this.xOf(value)), box.top, 1, box.bottom - box.top + 4);
-      write(context, this.look.across ? words : `${words} s`, this.xOf(value), box.bottom + 14, "center");
+      write(context, this.look.across || !this.look.isTimed ? words : `${words} s`, this.xOf(value), box.bottom + 14, "center");
     }
-    write(context, this.look.across ?? "time", 4, box.bottom + 14, "left");
+    write(context, this.look.across ?? (this.look.isTimed ? "time" : "frame"), 4, box.bottom + 14, "left");
   }
 
   // The quantity, then the names of as many lines as fit before the buttons.

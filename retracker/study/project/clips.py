@@ -45,7 +45,14 @@ class SessionClip:
     pixel_aspect: Fraction  # a pixel's width by its height
     slowdown: float = 1.0  # seconds of playback for a real second, as the file notes
     lacks_rate: bool = False  # it is slow motion, and does not note how slow
+    has_fps: bool = True  # the file states ``fps``, which otherwise only serves to play it
+    is_bare: bool = False  # as in ``VideoInfo``
     num_bytes: int = 0
+
+    @property
+    def capture_fps(self) -> float | None:
+        """The rate at which the frames were taken, as far as the file tells."""
+        return self.fps * self.slowdown if self.has_fps else None
 
     def batch_size(self, most: int) -> int:
         """How many frames to decode at once."""
@@ -75,13 +82,15 @@ def open_clip(path: Path, name: str) -> SessionClip:
         path=path,
         name=name,
         size=size,
-        fps=info.fps,
+        fps=info.playback_fps,
         num_frames=max(1, num_frames),
         times=tuple(times) if times and len(times) == num_frames else None,
         pixel_aspect=info.pixel_aspect,
         num_bytes=path.stat().st_size,
         slowdown=info.slowdown,
-        lacks_rate=info.slowdown == 1 and lacks_capture_rate(path, info.fps),
+        lacks_rate=info.slowdown == 1 and lacks_capture_rate(path, info.playback_fps),
+        has_fps=info.fps is not None,
+        is_bare=info.is_bare,
     )
 
 

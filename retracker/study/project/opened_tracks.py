@@ -14,6 +14,7 @@ from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_queries
 from retracker.media.labels.records import Provenance
 from retracker.media.resizing import format_size
+from retracker.media.timing import UNKNOWN_FPS
 from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
 from retracker.results.review import given_positions
 from retracker.study.errors import Conflict, UserError
@@ -141,7 +142,8 @@ def check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
 
 def _at_rate(session: Session, fps: float) -> dict[str, Any]:
     """The edit by which a video gets the rate of its tracks. The others of its camera keep theirs."""
-    rates = session.clip.fps * session.clip.slowdown, session.setup.fps
+    guessed = UNKNOWN_FPS if session.clip.is_bare else None  # by the release that wrote the tracks
+    rates = session.clip.capture_fps, session.setup.fps, guessed
     if any(rate and isclose(fps, rate, rel_tol=1e-3) for rate in rates) or not 0 < fps < inf:
         return {}
     setup, link = session.own_setup()

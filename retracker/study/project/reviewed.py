@@ -159,11 +159,13 @@ class ResultWriter(NamedTuple):
 
 def _at_rate_of_file(tracks: TrackResult, clip: SessionClip) -> TrackResult:
     """The rate that the user states belongs to the setup, as the scale does."""
+    if not clip.has_fps:
+        return replace(tracks, times=None, fps=None, playback_fps=None)
     times = clip.times[: clip.num_frames] if clip.times else np.arange(clip.num_frames) / clip.fps
     return replace(
         tracks,
         times=torch.tensor(times, dtype=torch.float64) / clip.slowdown,
-        fps=clip.fps * clip.slowdown,
+        fps=clip.capture_fps,
         playback_fps=None if clip.slowdown == 1 else clip.fps,
     )
 
@@ -174,13 +176,14 @@ def _with_details(tracks: TrackResult, known: Bool[Tensor, "T N"], result: Resul
     is_outside = ~inside(tracks.tracks, tracks.size)
     if result is not None and result.contents.run and result.contents.num_frames == len(known):
         with suppress(OSError, ValueError), open_npz(result.unreviewed, "tracks") as own:
-            tracks = replace(
-                tracks,
-                times=torch.from_numpy(own["times"]),
-                fps=float(own["fps"]),
-                playback_fps=float(own["playback_fps"]) if "playback_fps" in own else None,
-                edges=tracks.edges or read_edges(own),
-            )
+            tracks = replace(tracks, edges=tracks.edges or read_edges(own))
+            if "fps" in own:
+                tracks = replace(
+                    tracks,
+                    times=torch.from_numpy(own["times"]),
+                    fps=float(own["fps"]),
+                    playback_fps=float(own["playback_fps"]) if "playback_fps" in own else None,
+                )
             if (has_left := own["reason"] == Reason.OUTSIDE).any():
                 is_outside |= _lies_on(tracks, own["tracks"], has_left)
     reason = torch.full(known.shape, Reason.LOST, dtype=torch.uint8)

@@ -33,7 +33,7 @@ def result_of(
     last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
     known = tracks["known"][span]
-    fps = session.setup.fps or clip.fps * clip.slowdown
+    fps = session.setup.fps or clip.capture_fps
     keyframes = [(n, *anchor) for n, point in enumerate(points) for anchor in point.anchors]
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
@@ -48,7 +48,7 @@ def result_of(
         confidence=torch.from_numpy(np.where(known, tracks["confidence"][span], np.float32(0))),
         size=clip.size,
         fps=fps,
-        playback_fps=None if fps == clip.fps else clip.fps,
+        playback_fps=None if fps in (None, clip.fps) else clip.fps,
         times=_capture_times(session, span),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor(queries, dtype=torch.float64) if queries else None,
@@ -88,6 +88,6 @@ def _capture_times(session: Session, span: range) -> Float[Tensor, " T"] | None:
     if stated_fps is not None:
         return torch.tensor(span, dtype=torch.float64) / stated_fps
     times = dict(enumerate(clip.times or ())) | session.times
-    if span[-1] not in times:
+    if not clip.has_fps or span[-1] not in times:
         return None
     return torch.tensor([times[t] for t in span], dtype=torch.float64) / clip.slowdown

@@ -110,7 +110,7 @@ def recording_of(
         raise ValueError("unrelated images have no paths")
     tracks = with_times(evenly_spaced(tracks), setup.fps)
     if tracks.times is None:
-        raise ValueError("the times of the frames are not known; state their rate (fps)")
+        raise ValueError("the times of the frames are not known; state their rate (--fps, or in the app)")
     origin = None
     if setup.axes and isinstance(setup.axes.origin, str | int):
         origin = point_index(tracks, setup.axes.origin)
