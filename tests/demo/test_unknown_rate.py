@@ -30,6 +30,8 @@ def test_times_and_speeds_wait_for_the_rate(make_app, folder):
         app.ask(0, "POST", "/points", t=0, points=[[10, 10], [30, 30]])
         for t in range(1, 6):
             app.ask(0, "PUT", "/points/1", t=t, xy=[10 + t, 10])
+        app.ask(0, "POST", "/track")
+        app.states()
         assert speeds() is None and "state their rate" in table()
         app.ask(0, "PUT", "/measuring", angles=[[1, 2]])
         for query in (
