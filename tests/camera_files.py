@@ -1,7 +1,11 @@
 """Small files as cameras write them, made here so that their contents are known."""
 
+import io
+
 import av
 import numpy as np
+import pytest
+from PIL import Image
 
 FRAMES = np.random.default_rng(0).integers(0, 255, (6, 48, 64, 3), np.uint8)
 
@@ -16,4 +20,24 @@ def write_stream(path, codec="mjpeg", rate=90, frames=FRAMES, form=None, **optio
         for frame in frames:
             file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
         file.mux(stream.encode())
+    return path
+
+
+def write_dicom(path, frames=FRAMES, colours="RGB", *, as_jpeg=False, is_deflated=False, **tags):
+    """A loop of frames (T, H, W) or (T, H, W, 3)."""
+    pydicom = pytest.importorskip("pydicom")
+    loop = pydicom.Dataset()
+    loop.SOPClassUID = pydicom.uid.UltrasoundMultiFrameImageStorage
+    loop.set_pixel_data(frames, colours, 8 * frames.itemsize)
+    if as_jpeg:
+        files = [io.BytesIO() for _ in frames]
+        for frame, file in zip(frames, files, strict=True):
+            Image.fromarray(frame).save(file, "JPEG", quality=100, subsampling=0)
+        loop.PixelData = pydicom.encaps.encapsulate([file.getvalue() for file in files])
+        loop.PhotometricInterpretation = "YBR_FULL"
+        loop.file_meta.TransferSyntaxUID = pydicom.uid.JPEGBaseline8Bit
+    if is_deflated:
+        loop.file_meta.TransferSyntaxUID = pydicom.uid.DeflatedExplicitVRLittleEndian
+    loop.update(tags)
+    loop.save_as(path, enforce_file_format=True)
     return path

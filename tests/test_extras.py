@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from camera_files import write_dicom
 
 from retracker import TrackResult
 from retracker.media.video import write_video
@@ -68,6 +69,12 @@ def test_fijis_selections_are_read(run, tmp_path):
     oval = roifile.ImagejRoi(roitype=roifile.ROI_TYPE.OVAL, left=30, right=40, top=20, bottom=30)
     oval.tofile(tmp_path / "nose.roi")
     assert run("print(retracker.read_labels('nose.roi').queries.tolist())") == "[[0.0, 35.0, 25.0]]"
+
+
+def test_a_dicom_loop_is_read(run, tmp_path):
+    write_dicom(tmp_path / "loop.dcm", as_jpeg=True)
+    opening = "from retracker.media.sources import open_frames"
+    assert run(opening, "print(len(list(open_frames('loop.dcm'))))") == "6"
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from PIL import Image
 from torch import Tensor
 from torch.utils.data import IterableDataset
 
+from retracker.media.dicom import DicomFrames, is_dicom
 from retracker.media.files import existing_file
 from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in
 from retracker.media.folders import videos_in as videos_in
@@ -285,6 +286,22 @@ class ImageFiles(FrameArray):
         return to_rgb(frame)
 
 
+class DicomFile(FrameArray):
+    """The frames of one DICOM file."""
+
+    def __init__(self, path: str | Path, window: Window) -> None:
+        frames = DicomFrames(Path(path))
+        super().__init__(frames, window)
+        self.where, self.files = str(path), [Path(path)]
+        self.fps, self.pixel_aspect, self._times = frames.fps, frames.pixel_aspect, frames.times
+
+    def _stored(self, number: int) -> tuple[float | None, Any]:
+        return self._times[number] if self._times else None, self._video[number]
+
+    def _rgb(self, frame: np.ndarray) -> Frame:
+        return to_rgb(frame)
+
+
 class FrameStream(FrameSource):
     """An iterator of frames, or of pairs of a time and a frame: all but those kept can be read only once."""
 
@@ -399,6 +416,8 @@ def _open_path(name: str, window: Window) -> FrameSource:
     if path.is_dir():
         return _open_series(name, pictures_in(path), window)
     if path.is_file():
+        if is_dicom(path) and not is_picture(path):  # it may begin as a TIFF, too
+            return DicomFile(name, window)
         is_stack = is_tiff(path) or _needs_pillow(path)
         return ImageFiles(name, [path], window) if is_stack else VideoFile(name, window)
     pictures = list(filter(is_picture, files_matching(name)))

@@ -12,6 +12,7 @@ import av
 from av.container import InputContainer
 from av.stream import Disposition
 
+from retracker.media.dicom import is_dicom
 from retracker.media.files import existing_file
 
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
@@ -21,7 +22,7 @@ CLOCK_RATE = 1000  # per s: from here on, a stream's header names the ticks of a
 LARGEST_JPEG = 2**25  # bytes, of a frame
 JPEG_HEADER = 24  # bytes at the start that the frames of a stream share, but a photograph's previews do not
 FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
-    **dict.fromkeys("czi dcm ims lif nd2 oib oif oir vsi zvi".split(), "export it as TIFF, as Fiji can"),
+    **dict.fromkeys("czi ims lif nd2 oib oif oir vsi zvi".split(), "export it as TIFF, as Fiji can"),
     **dict.fromkeys(
         "h5 hdf5 mat npy npz".split(), "load the array in Python, and pass it to retracker.track"
     ),
@@ -36,8 +37,8 @@ def open_stream(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStre
     try:
         form = "mjpeg" if _holds_several_jpegs(Path(name)) else None
         with av.open(name, format=form) as container:
-            if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
-                raise ValueError(f"{path}: cannot be read as a video (it is text)")
+            if reason := _why_misread(Path(name), container.format.name):
+                raise ValueError(f"{path}: cannot be read as a video ({reason})")
             if not container.streams.video:
                 raise ValueError(f"{path}: holds no video stream")
             videos = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
@@ -52,8 +53,32 @@ def open_stream(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStre
         with open(name, "rb") as file:
             if file.read(8)[4:] == b"ftyp":  # MP4 and MOV, whose index is written last
                 reason = "its index is missing or damaged, as when a recording or a download was cut off"
-        reason = FOREIGN_ENDINGS.get(Path(path).suffix.lower()[1:], reason)
+        reason = _why_foreign(Path(name)) or reason
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
+
+
+def _why_misread(path: Path, guessed_format: str) -> str:
+    """Say why FFmpeg's guess of a file's format is wrong; empty if it is right."""
+    if guessed_format == "tty":  # it would draw the letters
+        return "it is text"
+    if guessed_format == "mjpeg" and not _is_jpeg_stream(path):  # it would lose frames, and their rate
+        advice = "export it as AVI or TIFF with the camera's program"
+        return _why_foreign(path) or f"it holds JPEGs in a container that is not known; {advice}"
+    return ""
+
+
+def _why_foreign(path: Path) -> str:
+    if is_dicom(path):
+        return "it is DICOM, which retracker track and retracker.track read; or export it as AVI"
+    return FOREIGN_ENDINGS.get(path.suffix.lower()[1:], "")
+
+
+def _is_jpeg_stream(path: Path) -> bool:
+    """Whether a file begins with a JPEG or with HTTP's lines before one, or is named as such a stream."""
+    with path.open("rb") as file:
+        start = file.read(JPEG_HEADER)
+    is_named = path.suffix.lower() in (".mjpeg", ".mjpg") and not is_dicom(path)  # it may begin in mid-frame
+    return is_named or start.lstrip().startswith((b"\xff\xd8", b"--", b"HTTP/", b"Content-"))
 
 
 def _holds_several_jpegs(path: Path) -> bool:
