@@ -50,6 +50,9 @@ def test_without_a_rate_there_are_tracks_and_a_drawing_and_speeds_ask_for_it(run
     assert (len(result.tracks), result.fps, result.times) == (6, None, None)
     assert probe("out/pi_tracks.mp4").num_frames == 6
     assert run("visualize pi.mjpeg out/pi_tracks.npz --out drawn.mp4") == 0
+    with pytest.raises(ValueError, match=r"state their rate \(--fps"):
+        retracker.summarise("out")
+    assert retracker.summarise("out", retracker.Setup(fps=60)).rows[0]["duration_s"] == pytest.approx(0.1)
 
     assert run("track pi.mjpeg --grid 2 --save npz,mp4 --fps 40 --out timed") == 0
     assert retracker.read_tracks("timed/pi_tracks.npz").times.tolist() == pytest.approx(np.arange(6) / 40)
