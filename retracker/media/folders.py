@@ -10,7 +10,8 @@ from pathlib import Path
 from retracker.media.series import natural_order
 from retracker.media.video import DRAWN, read_comment
 
-PICTURE_ENDINGS = frozenset(
+PLATE_ENDINGS = frozenset({"dpx", "exr"})
+PICTURE_ENDINGS = PLATE_ENDINGS | frozenset(
     "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
 )
 VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell videos from sound and text
@@ -29,8 +30,16 @@ BESIDE_ARRAYS = ("_tracks", "_matches", "_warp")  # likewise, but users' own fil
 
 
 def pictures_in(folder: str | Path) -> list[Path]:
-    """The images in a folder, in natural order."""
-    return _visible_files(filter(is_picture, Path(folder).iterdir()))
+    """The images in a folder, in natural order.
+
+    EXR and DPX are left out beside a video or other frames, of which they are the depth or the original.
+    """
+    pictures = _visible_files(filter(is_picture, Path(folder).iterdir()))
+    usual = [path for path in pictures if path.suffix.lower()[1:] not in PLATE_ENDINGS]
+    if len(usual) == len(pictures):
+        return pictures
+    has_frames = sum(not is_result(path) for path in usual) > 1  # one may be a thumbnail
+    return usual if has_frames or not all(map(is_result, videos_in(folder))) else pictures
 
 
 def own_pictures_in(folder: str | Path) -> list[Path]:

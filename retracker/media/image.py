@@ -24,6 +24,7 @@ from tifffile import COMPRESSION, PHOTOMETRIC
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
+from retracker.media.plates import is_plate, read_plate
 from retracker.media.tiff import NoVideoError, Plane, find_video
 
 SAMPLES = 16  # frames of a video from which its range of values is estimated
@@ -40,7 +41,7 @@ FOREIGN = (  # signatures of unsupported formats, and their messages
     (rb"....ftyp(hei|hev|mif1|msf1)", f"is a HEIC photo, a format that is not read; {SAVE_AS}"),
     (rb"....ftypavi", "is an AVIF image, which Pillow reads from version 11.3 on (pip install -U pillow)"),
     (rb"\xff\x0a|....JXL ", f"is a JPEG XL image, a format that is not read; {SAVE_AS}"),
-    (rb"v/1\x01|#\?|PF\s", "is an EXR, HDR or PFM image, which is not read; save it as TIFF or PNG"),
+    (rb"#\?|PF\s", "is an HDR or PFM image, which is not read; save it as TIFF or PNG"),
     (rb"%PDF", f"is a PDF document, not an image; {SAVE_AS}"),
     (rb"\s*(<\?xml.*)?(<!--.*)?(<!DOCTYPE svg.*)?<svg", f"is an SVG drawing, which has no pixels; {SAVE_AS}"),
     (rb"\s*<(!doctype )?html", "is a web page, not an image; download the image itself"),
@@ -86,6 +87,8 @@ def read_pixels(path: str | Path) -> np.ndarray:
     path = existing_file(path)
     if path.suffix.lower()[1:] in RAW_ENDINGS:  # PIL would read the thumbnail
         raise ValueError(f"{path}: is a camera's raw file, which is not read; {SAVE_AS}")
+    if is_plate(path):
+        return read_plate(path)
     return TiffPages(path, as_image=True)[0] if is_tiff(path) else _decode(path, str(path))
 
 
@@ -159,6 +162,8 @@ def _split(pixels: np.ndarray) -> tuple[np.ndarray, np.ndarray | None]:
 
 def stored_orientation(path: Path) -> tuple[int, tuple[int, int]] | None:
     """An image's EXIF orientation, with its height and width as it is stored; None if it is upright."""
+    if is_plate(path):
+        return None
     with _opened(path, str(path)) as image:
         if image.format == "PNG" and "exif" not in image.info:  # PIL would decode it to look further
             return None
@@ -357,6 +362,8 @@ def count_pages(path: Path) -> int:
     """How many frames an image file holds."""
     if is_tiff(existing_file(path)):
         return len(TiffPages(path, as_image=True))
+    if is_plate(path):
+        return 1
     with _opened(path, str(path)) as image:
         return num_frames_of(image)
 
@@ -432,8 +439,11 @@ def resize_lanczos(image: UInt8[np.ndarray, "H W 3"], size: tuple[int, int]) -> 
 
 
 def image_size(path: str | Path) -> tuple[int, int]:
-    """Height and width of an image as it is stored, from its header alone."""
-    with _opened(existing_file(path), str(path)) as image:
+    """Height and width of an image as it is stored, if possible from its header alone."""
+    if is_plate(file := existing_file(path)):
+        height, width, *_ = read_plate(file).shape
+        return height, width
+    with _opened(file, str(path)) as image:
         return image.height, image.width
 
 

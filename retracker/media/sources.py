@@ -39,6 +39,7 @@ from retracker.media.image import (
     value_range,
 )
 from retracker.media.layout import planar
+from retracker.media.plates import is_plate
 from retracker.media.series import find_series, order_listed
 from retracker.media.timing import UNKNOWN_FPS, check_fps, is_watchable
 from retracker.media.video import (
@@ -418,8 +419,8 @@ def _open_path(name: str, window: Window) -> FrameSource:
     if path.is_file():
         if is_dicom(path) and not is_picture(path):  # it may begin as a TIFF, too
             return DicomFile(name, window)
-        is_stack = is_tiff(path) or _needs_pillow(path)
-        return ImageFiles(name, [path], window) if is_stack else VideoFile(name, window)
+        is_image = is_tiff(path) or is_plate(path) or _needs_pillow(path)
+        return ImageFiles(name, [path], window) if is_image else VideoFile(name, window)
     pictures = list(filter(is_picture, files_matching(name)))
     return _open_series(name, pictures, window) if pictures else VideoFile(name, window)
 
