@@ -171,7 +171,10 @@ class VideoFile(FrameSource):
         return self._info.playback_fps
 
     def timed(self) -> Iterator[TimedFrame]:
-        for index, (time, frame) in enumerate(self.window.take(iterate_timed(self.path))):
+        window = self.window
+        for index, (time, frame) in enumerate(
+            iterate_timed(self.path, window.start, window.end, window.stride)
+        ):
             if index in self._expected:
                 self._kept[index] = planar(frame)
             yield None if self.fps is None else time / self._info.slowdown, frame

@@ -18,6 +18,31 @@ UNKNOWN_FPS = 25.0  # at which frames without a rate are played; nothing is meas
 WATCHABLE_FPS = (5.0, 60.0)  # image sequences are played in real time if their rate is in this range
 
 
+class Clock:
+    """Gives a video's frames times that increase strictly, from the timestamps that its file may have."""
+
+    def __init__(self, step_s: float, longest_gap_s: float) -> None:
+        self._step_s = step_s
+        self._longest_gap_s = longest_gap_s
+        self._time: float | None = None
+        self._last_stamp = 0.0
+        self._shift = 0.0
+
+    def advance(self, stamp: float | None) -> float:
+        """The time of the next frame, in s."""
+        if self._time is None:
+            self._time = stamp or 0.0
+        elif stamp is None:
+            self._time += self._step_s
+        else:
+            if not 0 <= stamp - self._last_stamp <= self._longest_gap_s:  # another recording begins
+                self._shift = self._time + self._step_s - stamp
+            # A tenth of a step later is soon enough for the next frame to be on time.
+            self._time = max(stamp + self._shift, self._time + self._step_s / 10)
+        self._last_stamp = self._last_stamp if stamp is None else stamp
+        return self._time
+
+
 def check_fps(fps: float | int, name: str = "fps") -> float:
     """Return a rate that a user stated; raises a ValueError that starts with ``name`` if it is none."""
     if not 0 < fps < inf:

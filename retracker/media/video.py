@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
-from itertools import groupby, islice, pairwise
+from itertools import dropwhile, groupby, islice, pairwise, takewhile
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -24,7 +24,7 @@ from torch import Tensor
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.layout import as_frame, planar
 from retracker.media.seeking import SeekTable, known_video
-from retracker.media.timing import ANDROID_TAG, UNKNOWN_FPS, stored_slowdown, usual_rate
+from retracker.media.timing import ANDROID_TAG, UNKNOWN_FPS, Clock, stored_slowdown, usual_rate
 from retracker.media.video_pixels import deep_pixels, is_deep, orientation, rgb_pixels
 from retracker.media.video_streams import as_fraction, is_bare, open_stream, stream_rate
 from retracker.media.video_writer import DRAWN as DRAWN
@@ -33,6 +33,8 @@ from retracker.media.video_writer import write_video as write_video
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them
+MAX_REORDERED = 16  # frames that may be decoded before one that is shown earlier, in H.264 and H.265
+SPARE_PACKETS = 1000  # are read beyond a window's end, as those before frame 0 do not count
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 RATE_PACKETS = 120  # that are read to find the usual step between frames
@@ -40,6 +42,7 @@ COMPARED_PACKETS = 10
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 
 Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the bool: whether it replaces a lost frame
+Stamped = tuple[av.VideoStream, float | None, av.VideoFrame | None]  # with its time in the file, s
 Numbered = tuple[int, UInt8[Tensor, "3 H W"]]
 
 
@@ -100,31 +103,24 @@ def iterate_video(path: str | Path) -> Iterator[UInt8[Tensor, "3 H W"]]:
     return (planar(frame) for _, frame in iterate_timed(path))
 
 
-def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
+def iterate_timed(
+    path: str | Path, start: int = 0, end: int | None = None, stride: int = 1
+) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
     """Yield (timestamp in s, frame); timestamps increase strictly, also if the file's are missing or jump.
 
     They are those of playback, so they say nothing of the recording if the file states no rate.
+    Seeks to ``start`` if the file numbers its frames reliably; either way, frames and times are the same.
     Unlike those of ``iterate_video``, the frames keep their channels interleaved in memory.
     """
     # PyAV's shared reformatter has threads, and would hang in a forked process.
     colours = VideoReformatter()
-    time, last_stamp, shift = None, 0.0, 0.0
-    for stream, frame, repeated in _decode(path):
-        if time is None:
-            form, step = stream.container.format, 1 / float(stream_rate(stream) or UNKNOWN_FPS)
-            may_restart = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
-            is_avi, longest_gap = form.name == "avi", LONGEST_GAP if may_restart else inf
-        ticks = frame.dts if is_avi else frame.pts  # AVI stores only the decoding order
-        if repeated or ticks is None or is_bare(stream) or not frame.time_base:
-            time = 0.0 if time is None else time + step
-        else:
-            stamp = float(ticks * frame.time_base)
-            if time is not None and not 0 <= stamp - last_stamp <= longest_gap:  # another recording begins
-                shift = time + step - stamp
-            # A tenth of a step later is soon enough for the next frame to be on time.
-            time = stamp if time is None else max(stamp + shift, time + step / 10)
-            last_stamp = stamp
-        yield time, _to_tensor(frame, colours, path)
+    clock = None
+    for t, (stream, stamp, frame) in enumerate(islice(_stamped(path, start, end), end)):
+        clock = clock or _clock(stream)
+        time = clock.advance(stamp)
+        if t >= start and (t - start) % stride == 0:
+            assert frame is not None
+            yield time, _to_tensor(frame, colours, path)
 
 
 def probe(path: str | Path) -> VideoInfo:
@@ -168,12 +164,10 @@ def estimate_frames(path: str | Path) -> int:
 
 def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
     """The number of frames and their presentation times (s), which are None if packets do not have them."""
-    with closing(_decode(path)) as frames:
-        lost, first = next((t, frame) for t, (_, frame, repeated) in enumerate(frames) if not repeated)
     with open_stream(path) as (container, stream):
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
-        skipped = max(0, _num_undecodable(times, first) - lost)
+        skipped = _num_skipped(path, times)
         if not stream.time_base or is_bare(stream) or container.format.name == "avi":  # only the order
             return len(packets) - skipped, None
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
@@ -213,13 +207,10 @@ class _Packet(NamedTuple):
     is_cut: bool  # the file ends, or has a gap, within it
 
 
-def _packets(packets: Iterable[av.Packet]) -> list[_Packet]:
+def _packets(packets: Iterable[av.Packet], limit: int | None = None) -> list[_Packet]:
     """The packets of shown frames: without the empty last one, and those that an edit list discards."""
-    return [
-        _Packet(packet.pts, packet.dts, packet.is_keyframe, packet.is_corrupt)
-        for packet in packets
-        if packet.size and not packet.is_discard
-    ]
+    shown = (packet for packet in packets if packet.size and not packet.is_discard)
+    return [_Packet(one.pts, one.dts, one.is_keyframe, one.is_corrupt) for one in islice(shown, limit)]
 
 
 def _presentation_times(stream: av.VideoStream, packets: Sequence[_Packet]) -> list[int]:
@@ -240,13 +231,66 @@ def _num_undecodable(times: list[int], first: av.VideoFrame) -> int:
     return bisect_left(times, first.pts) if times and first.pts is not None else 0
 
 
+def _num_skipped(path: str | Path, times: list[int]) -> int:
+    """How many of these times come before the video's frame 0."""
+    with closing(_decode(path)) as frames:
+        lost, first = next((t, frame) for t, (_, frame, repeated) in enumerate(frames) if not repeated)
+    return max(0, _num_undecodable(times, first) - lost)
+
+
+def _clock(stream: av.VideoStream) -> Clock:
+    may_restart = stream.container.format.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]
+    return Clock(1 / float(stream_rate(stream) or UNKNOWN_FPS), LONGEST_GAP if may_restart else inf)
+
+
+def _stamped(path: str | Path, start: int, end: int | None) -> Iterator[Stamped]:
+    """All frames from 0 on, of which those before ``start`` may be None."""
+    count = 0
+    if start > SEEK_BEHIND:
+        count, is_whole = yield from _stamped_from_key(path, start, end)
+        if is_whole:
+            return
+    for stream, frame, repeated in islice(_decode(path), count, None):
+        yield stream, None if repeated else _stamp(stream, frame), frame
+
+
+def _stamped_from_key(
+    path: str | Path, start: int, end: int | None
+) -> Generator[Stamped, None, tuple[int, bool]]:
+    """As ``_stamped``, while the numbers are certain. Return their count, and whether that is all."""
+    count = 0
+    with open_stream(path) as (container, stream), suppress(av.error.FFmpegError):
+        stream.codec_context.thread_type = "AUTO"
+        limit = end and end + SPARE_PACKETS
+        packets = _packets(container.demux(stream), limit)
+        table = _table_of_packets(path, stream, packets)
+        num_certain = len(table.times) - (MAX_REORDERED if len(packets) == limit else 0)
+        if not (key := table.key_before(min(start, num_certain))) or not stream.time_base or is_bare(stream):
+            return 0, False
+        for ticks in table.times[:key]:
+            yield stream, float(ticks * stream.time_base), None
+        count = key
+        for _, frame in islice(_decode_from_key(container, stream, table, key), num_certain - key):
+            yield stream, _stamp(stream, frame), frame
+            count += 1
+        is_cut = any(packet.is_cut for packet in packets)  # decoding from the start says so
+        return count, count == len(table.times) and not is_cut
+    return count, False
+
+
+def _stamp(stream: av.VideoStream, frame: av.VideoFrame) -> float | None:
+    """The time in s that the file gives a frame."""
+    ticks = frame.dts if stream.container.format.name == "avi" else frame.pts  # AVI has only the order
+    return None if ticks is None or is_bare(stream) or not frame.time_base else float(ticks * frame.time_base)
+
+
 def _frames_from_keys(path: str | Path, wanted: list[int]) -> Iterator[Numbered]:
     """Decode the wanted frames from the key frames before them, for as long as their numbers are certain."""
     colours = VideoReformatter()
     with open_stream(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.codec_context.thread_type = "AUTO"
         known = known_video(Path(path))
-        table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
+        table = known.table or _table_of_packets(path, stream, _packets(container.demux(stream)))
         known.learn(table)
         for n, t in enumerate(wanted):
             key = table.key_before(t)
@@ -265,10 +309,14 @@ def _decode_from_key(
 ) -> Iterator[tuple[int, av.VideoFrame]]:
     """Seek to a key frame, and yield numbered frames until one is not the one that the table expects."""
     times = table.times
-    container.seek(times[key], stream=stream)
-    decoded = container.decode(stream)  # earlier ones belong to the pictures before
+    # Aim earlier: a file without an index is searched by the times of decoding, and not for a key frame.
+    container.seek(times[max(0, key - MAX_REORDERED - 1)], stream=stream)
+    packets = dropwhile(lambda one: one.pts != times[key] or one.is_discard, container.demux(stream))
+    decoded = (
+        frame for packet in takewhile(lambda one: not one.is_corrupt, packets) for frame in packet.decode()
+    )
     later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[key])
-    for t, frame in enumerate(later, key):
+    for t, frame in zip(range(key, len(times)), later, strict=False):
         # Else frames do not correspond to packets, or the stream uses intra refresh.
         whole = t > key or frame.pict_type == PictureType.I
         if frame.pts != times[t] or frame.is_corrupt or not whole:
@@ -276,10 +324,10 @@ def _decode_from_key(
         yield t, frame
 
 
-def _table_of_packets(stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
+def _table_of_packets(path: str | Path, stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
     times = _presentation_times(stream, packets)
-    if not times or packets[0].pts != times[0] or not packets[0].is_key:
-        return SeekTable()
+    if times and (packets[0].pts != times[0] or not packets[0].is_key):  # it was trimmed, or cut out
+        times = times[_num_skipped(path, times) :]
     keys = {packet.pts for packet in packets if packet.is_key}
     return SeekTable.of([(time, time in keys) for time in times])
 

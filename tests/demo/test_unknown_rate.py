@@ -6,6 +6,7 @@ from starlette.testclient import TestClient
 from test_demo_browser import chromium, serving, wait  # noqa: F401 -- a fixture
 from test_demo_study import App
 
+import retracker
 from retracker.media.video import count_frames
 
 # ruff: noqa: F811 -- the fixture is an argument, too
@@ -39,11 +40,12 @@ def test_times_and_speeds_wait_for_the_rate(make_app, folder):
             "quantity=vx&fit=line&subject=1&frames=0,5",
         ):
             app.ask(0, "GET", f"/motion?points=1&{query}")
-        app.ask(0, "DELETE", "/points/2")
         (folder.parent / "drawn.mp4").write_bytes(app.ask(0, "GET", "/download/mp4").content)
         assert count_frames(folder.parent / "drawn.mp4") == 6
         app.ask(0, "PUT", "/measuring", fps=90)
         assert speeds() == pytest.approx([90] * 6) and "distance_px" in table()
+    assert retracker.read_tracks(folder / "tracks" / "pi_tracks.npz").fps is None
+    assert retracker.summarise(folder).rows[0]["duration_s"] == pytest.approx(6 / 90, abs=1e-3)
 
 
 @pytest.mark.slow
