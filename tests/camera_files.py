@@ -1,6 +1,7 @@
 """Small files as cameras write them, made here so that their contents are known."""
 
 import io
+import struct
 
 import av
 import numpy as np
@@ -40,4 +41,28 @@ def write_dicom(path, frames=FRAMES, colours="RGB", *, as_jpeg=False, is_deflate
         loop.file_meta.TransferSyntaxUID = pydicom.uid.DeflatedExplicitVRLittleEndian
     loop.update(tags)
     loop.save_as(path, enforce_file_format=True)
+    return path
+
+
+def write_cropped(path, frames=FRAMES, margins=(4, 12, 10, 2), rotation=0, *, is_mirrored=False):
+    """An MP4 whose box "clap" drops so many pixels at the top, bottom, left and right."""
+    with av.open(str(path), "w") as file:
+        stream = file.add_stream("libx264", rate=25)
+        height, width = stream.codec_context.height, stream.codec_context.width = frames.shape[1:3]
+        stream.set_display_rotation(rotation, hflip=is_mirrored)
+        for frame in frames:
+            file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
+        file.mux(stream.encode())
+    top, bottom, left, right = margins
+    size = width - left - right, 1, height - top - bottom, 1
+    box = struct.pack(">I4s8i", 40, b"clap", *size, left - right, 2, top - bottom, 2)
+
+    # The index comes last, so it can grow without moving a frame.
+    content = bytearray(path.read_bytes())
+    at = content.rindex(b"moov")
+    for parent in (b"moov", b"trak", b"mdia", b"minf", b"stbl", b"stsd", b"avc1"):
+        at = content.index(parent, at)
+        [length] = struct.unpack_from(">I", content, at - 4)
+        struct.pack_into(">I", content, at - 4, length + len(box))
+    path.write_bytes(content[: at - 4 + length] + box + content[at - 4 + length :])
     return path

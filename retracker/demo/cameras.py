@@ -7,7 +7,9 @@ from threading import RLock
 from typing import Any
 
 from retracker.demo.workspace import Workspace
+from retracker.media.cropping import crop_of
 from retracker.media.files import folded
+from retracker.media.track_files import stored_frame_size
 from retracker.study.errors import Conflict, NotFound, UserError, naming
 from retracker.study.project.migrations import with_background
 from retracker.study.project.session import Session
@@ -49,6 +51,7 @@ class Cameras:
         self._sessions = workspace.sessions
         self._setups = workspace.sessions.setups
         self._store = workspace.store
+        self._results = workspace.results
         self._lock = RLock()
         self.placer = Placer(workspace.results.folder / PLACING)
 
@@ -80,7 +83,17 @@ class Cameras:
                 self._replace(key, taking(session.setup, OF_ITS_VIDEO[1:], of_video))
             for other in others:
                 if other.link.key != key:
+                    self._take_size(other)
                     self._store.set_link(other, SetupLink(key))
+
+    def _take_size(self, session: Session) -> None:
+        """Give a session the frames that loading it would."""
+        if session.is_loaded or not crop_of(session.video.path):
+            return
+        if session.stored is not None:
+            session.take_size((session.stored.video.height, session.stored.video.width))
+        elif result := self._results.of(session.video.path):
+            session.take_size(stored_frame_size(result.path))
 
     def drawn_on(self, session: Session, setup: Setup) -> Setup:
         """Make a video the one that the pixels of a setup are of."""
@@ -144,6 +157,7 @@ class Cameras:
         if work is None or not link.is_due(work.measuring.applied_to(stored), work.chosen):
             return
         with suppress(ValueError, OSError):
+            self._take_size(session)
             aspect = facts_of(session).pixel_aspect or 1
             placed = link.placed(stored, session.video.path, aspect, work.chosen, self.placer)
             with self._lock, session.lock:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from math import isfinite
 from pathlib import Path
 
+from retracker.media.cropping import with_frame_size
 from retracker.media.labels.images import frame_in
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
@@ -32,7 +33,7 @@ def import_labels(source: Path, contents: Source, sessions: dict[Path, Session],
                 names_by_remark[f"{source} {NOT_READ}"].append(session.video.name)
             continue
         try:
-            labels = read_labels(source, video)
+            labels = read_labels(source, with_frame_size(video, session.clip.size))
             _check_size(labels, session)
             _put_result_back(session)
             open_labels(session, _with_animals(labels, contents.scheme, contents.animal_at))

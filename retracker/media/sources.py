@@ -21,6 +21,7 @@ from PIL import Image
 from torch import Tensor
 from torch.utils.data import IterableDataset
 
+from retracker.media.cropping import Uncropped, as_path, crop_of, with_frame_size
 from retracker.media.dicom import DicomFrames, is_dicom
 from retracker.media.files import existing_file
 from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in
@@ -141,6 +142,15 @@ class FrameSource(ABC):
             raise ValueError("expected a video of at least one frame, got none")
         return first.shape[-2], first.shape[-1]
 
+    def with_size(self, size: tuple[int, int] | None) -> FrameSource:  # noqa: ARG002 -- only a file is cropped
+        """The same frames, but without their file's crop if work on them was stored at that size."""
+        return self
+
+    @property
+    def revision(self) -> str:
+        """In what earlier releases read these frames differently; empty if in nothing."""
+        return ""
+
     def keep(self, count: int) -> None:  # noqa: B027 -- only iterators need to
         """Keep the first ``count`` frames, when they come, for ``read``."""
 
@@ -159,7 +169,7 @@ class VideoFile(FrameSource):
     """A video file."""
 
     def __init__(self, path: str | Path, window: Window = WHOLE) -> None:
-        self.path, self.where, self.window = Path(path), str(path), window
+        self.path, self.where, self.window = as_path(path), str(path), window
         self.files = [self.path]
         self._info = probe(path)
         self.fps, self.pixel_aspect = self._info.capture_fps, self._info.pixel_aspect
@@ -169,6 +179,20 @@ class VideoFile(FrameSource):
     @property
     def playback_fps(self) -> float:
         return self._info.playback_fps
+
+    def with_size(self, size: tuple[int, int] | None) -> FrameSource:
+        path = (
+            self.path if size == (self._info.height, self._info.width) else with_frame_size(self.path, size)
+        )
+        if path is self.path:
+            return self
+        uncropped = VideoFile(path, self.window)
+        uncropped.where = self.where
+        return uncropped
+
+    @property
+    def revision(self) -> str:
+        return "rate" if self._info.is_bare else "crop" if crop_of(self.path) else ""
 
     def timed(self) -> Iterator[TimedFrame]:
         window = self.window
@@ -299,6 +323,10 @@ class DicomFile(FrameArray):
         self.where, self.files = str(path), [Path(path)]
         self.fps, self.pixel_aspect, self._times = frames.fps, frames.pixel_aspect, frames.times
 
+    @property
+    def revision(self) -> str:
+        return "frames"
+
     def _stored(self, number: int) -> tuple[float | None, Any]:
         return self._times[number] if self._times else None, self._video[number]
 
@@ -356,6 +384,14 @@ class Retimed(FrameSource):
         is_played = isinstance(self._source, VideoFile) and self._source.fps is not None
         return self._source.playback_fps if is_played else super().playback_fps
 
+    def with_size(self, size: tuple[int, int] | None) -> FrameSource:
+        source = self._source.with_size(size)
+        return self if source is self._source else Retimed(source, self.fps)
+
+    @property
+    def revision(self) -> str:
+        return self._source.revision
+
     def timed(self) -> Iterator[TimedFrame]:
         return ((self.window.number(index) / self.fps, frame) for index, frame in enumerate(self._source))
 
@@ -404,7 +440,9 @@ def open_frames(
             raise ValueError("expected no window (max_frames) beside frames that have one of their own")
         return video
     if isinstance(video, (str, os.PathLike)):
-        return _open_path(os.fspath(video), window)
+        return (
+            VideoFile(video, window) if isinstance(video, Uncropped) else _open_path(os.fspath(video), window)
+        )
     if isinstance(video, Image.Image):
         if num_frames_of(video) > 1 and os.path.isfile(name := getattr(video, "filename", "")):
             return _open_path(name, window)

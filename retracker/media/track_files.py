@@ -4,6 +4,7 @@ import csv
 import importlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
@@ -184,6 +185,16 @@ def holds_tracks(path: str | Path) -> bool:
         return False
     with open_npz(path, "queries") as stored:
         return "tracks" in stored
+
+
+def stored_frame_size(path: str | Path) -> tuple[int, int] | None:
+    """The height and width that the .npz of a result states; None for any other file."""
+    with suppress(OSError, ValueError, TypeError, KeyError):
+        if is_npz(path):
+            with open_npz(path, "tracks") as stored:
+                height, width = map(int, stored["size"])
+                return height, width
+    return None
 
 
 def read_track_file(path: str | Path) -> VideoTracks:

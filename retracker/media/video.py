@@ -21,6 +21,7 @@ from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 from torch import Tensor
 
+from retracker.media.cropping import Crop, Uncropped, stated_crop
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.layout import as_frame, planar
 from retracker.media.seeking import SeekTable, known_video
@@ -50,7 +51,7 @@ Numbered = tuple[int, UInt8[Tensor, "3 H W"]]
 class VideoInfo:
     """A video's metadata."""
 
-    height: int  # px, upright
+    height: int  # px, upright and cropped
     width: int
     fps: float | None  # of playback; None: the file does not state it
     num_frames: int | None  # as its index declares (if fragmented: of the first fragment); None without one
@@ -120,7 +121,7 @@ def iterate_timed(
         time = clock.advance(stamp)
         if t >= start and (t - start) % stride == 0:
             assert frame is not None
-            yield time, _to_tensor(frame, colours, path)
+            yield time, _to_tensor(frame, stream, colours, path)
 
 
 def probe(path: str | Path) -> VideoInfo:
@@ -131,6 +132,8 @@ def probe(path: str | Path) -> VideoInfo:
         aspect = as_fraction(stream.sample_aspect_ratio or SQUARE)
         if orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
+        if crop := _crop(path, stream, first):
+            height, width = crop.size
         count = stream.frames or None
         fps, slowdown = _playback(Path(path), stream)
         return VideoInfo(
@@ -188,7 +191,7 @@ def key_frames(path: str | Path, shares: Iterable[float]) -> Iterator[UInt8[Tens
                 frame = next(container.decode(stream))
                 if frame.pts not in seen:
                     seen.add(frame.pts)
-                    yield _to_tensor(frame, colours, path)
+                    yield _to_tensor(frame, stream, colours, path)
 
 
 def has_packets_of_one_size(path: str | Path) -> bool:
@@ -301,7 +304,7 @@ def _frames_from_keys(path: str | Path, wanted: list[int]) -> Iterator[Numbered]
             frame = next((frame for number, frame in decoded if number == t), None)
             if frame is None:
                 return
-            yield t, _to_tensor(frame, colours, path)
+            yield t, _to_tensor(frame, stream, colours, path)
 
 
 def _decode_from_key(
@@ -341,7 +344,7 @@ def _frames_from_start(path: str | Path, wanted: list[int]) -> Iterator[Numbered
         is_timed = not (repeated or frame.is_corrupt or _stores_only_order(stream))
         passed.append((frame.pts if is_timed else None, frame.key_frame))
         if t in numbers:
-            yield t, _to_tensor(frame, colours, path)
+            yield t, _to_tensor(frame, stream, colours, path)
     known = known_video(Path(path))
     if known.table is not None:  # else the packets, which tell of the whole video, are asked first
         known.learn(SeekTable.of(passed))
@@ -449,8 +452,14 @@ def _playback(path: Path, stream: av.VideoStream) -> tuple[float | None, float]:
     return average if slowdown == 1 else fps, slowdown
 
 
-def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path) -> UInt8[Tensor, "3 H W"]:
-    """A frame of the video at ``path``, upright and in RGB."""
+def _crop(path: str | Path, stream: av.VideoStream, frame: av.VideoFrame) -> Crop | None:
+    return None if isinstance(path, Uncropped) else stated_crop(stream, frame)
+
+
+def _to_tensor(
+    frame: av.VideoFrame, stream: av.VideoStream, colours: VideoReformatter, path: str | Path
+) -> UInt8[Tensor, "3 H W"]:
+    """A frame of the video at ``path``, upright, cropped and in RGB."""
     try:
         if is_deep(frame.format):
             state = Path(path).stat()
@@ -463,6 +472,9 @@ def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path
         raise ValueError(f"{path}: its pixels ({frame.format.name}) cannot be converted to RGB") from error
     sideways, down, right = orientation(frame)
     upright = (pixels.swapaxes(0, 1) if sideways else pixels)[::down, ::right]
+    if crop := _crop(path, stream, frame):
+        height, width = crop.size
+        upright = upright[crop.top : crop.top + height, crop.left : crop.left + width]
     is_shared = frame.format.name == "rgb24"  # with the decoder, which may build the next frame on it
     return as_frame(upright.copy() if is_shared else np.ascontiguousarray(upright))
 

@@ -29,6 +29,7 @@ def source_of(result: VideoTracks, video: Any, name: str | Path = "the tracks") 
     else:
         window = _tracked_window(result)
         source = reopen_images(result, video, window) or open_frames(video, window)
+    source = source.with_size(result.size)
     check_size(result.size, source, name)
     num_frames = len(result.tracks)
     available = source.declared(exact=True)

@@ -175,6 +175,7 @@ def _read_frames(
     by_video: ByVideo, videos: Videos, program: str, media: SourceMedia, room: int, progress: Progress
 ) -> tuple[list[SourceFrame], list[Doubt]]:
     """Read each video once. Return the usable frames in the file's order, and the problems of frames."""
+    videos = {stored: video.with_size(stored.whole_size) for stored, video in videos.items()}
     places = [(stored, n) for stored in videos for n in range(len(by_video[stored]))]
     decoded_frames = (
         (stored, n, decoded)

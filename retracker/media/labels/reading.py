@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import torch
 
+from retracker.media.cropping import as_path
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
 from retracker.media.labels.formats import read_label_file, unknown_format
@@ -64,7 +65,7 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
 
 def read_queries(
     path: str | Path,
-    video: str | None = None,
+    video: str | Path | None = None,
     window: Window = WHOLE,
     files: Sequence[Path] = (),
     stills: FrameSource | None = None,
@@ -73,7 +74,7 @@ def read_queries(
     is_upload: bool = False,
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
-    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills, is_upload=is_upload)
+    labelled = LabelledVideo(as_path(video) if video else None, tuple(files), stills, is_upload=is_upload)
     labels = None if is_npz(path) else _labels_of(Path(path), labelled, window)
     return labels or read_plain_queries(path, video=labelled, is_strict=is_strict)
 
@@ -86,7 +87,7 @@ def find_labels(
     stills: FrameSource | None = None,
 ) -> Labels | None:
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
-    labelled = LabelledVideo(None if video is None else Path(video), tuple(files), stills)
+    labelled = LabelledVideo(None if video is None else as_path(video), tuple(files), stills)
     return _labels_of(Path(path), labelled, window)
 
 

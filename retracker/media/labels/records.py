@@ -5,7 +5,7 @@ import re
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from math import isnan, nan
@@ -16,6 +16,7 @@ from unicodedata import normalize
 
 from tifffile import TiffFile
 
+from retracker.media.cropping import with_frame_size
 from retracker.media.image import read_image
 from retracker.media.sources import WHOLE, FrameSource, ImageFiles, open_frames
 from retracker.media.text_tables import Sheet
@@ -66,6 +67,12 @@ class StoredVideo(NamedTuple):
     def title(self) -> str:
         """What messages call it."""
         return self.path or self.name
+
+    @property
+    def whole_size(self) -> tuple[int, int] | None:
+        """The size of its frames, which DeepLabCut states as a crop from their corner."""
+        left, top, right, bottom = self.crop or (0, 0, 0, 0)
+        return (bottom, right) if self.crop and not (self.size or left or top) else self.size
 
     def is_other_file(self, file: Path | None) -> bool:
         """Tell whether the size of its file is known, and this one has another."""
@@ -249,6 +256,11 @@ class LabelledVideo:
                     else open_frames(self.path)
                 )
         return self.in_memory
+
+    def with_size(self, size: tuple[int, int] | None) -> LabelledVideo:
+        """The same video, but without its file's crop if its labels were placed in frames of that size."""
+        path = self.path and with_frame_size(self.path, size)
+        return self if path is self.path else replace(self, path=path)
 
     @cached_property
     def frame_of_image(self) -> dict[str, int]:

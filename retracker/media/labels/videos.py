@@ -14,6 +14,7 @@ from itertools import islice
 from math import isfinite
 from pathlib import Path, PureWindowsPath
 
+from retracker.media.cropping import crop_of
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.copies import are_copies
 from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame
@@ -165,6 +166,11 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
     # Of a video with a crop, some frames may have been extracted whole.
     sizes = _image_sizes(labels if left or top else labels[:1], path)
     labelled_size = max(sizes.values(), key=lambda own: own != size, default=stored.size)
+    crop = crop_of(video.path) if video.path else None
+    if crop and labelled_size != size and crop.whole_size in (labelled_size, stored.whole_size):
+        labels, _, remark = uncropped(labels, video.with_size(crop.whole_size), path)
+        moved = [one._replace(x=one.x - crop.left, y=one.y - crop.top) for one in labels]
+        return moved, size, ", ".join(filter(None, [remark, "moved into the crop that the video states"]))
     if labelled_size is None and (left or top):
         return labels, None, "taken as labels of the whole frame, not of the project's crop"
     if labelled_size is None and labels[0].image and not (stored.crop or video.is_images):
@@ -204,7 +210,8 @@ def _fit(stored: StoredVideo, labels: Sequence[Label], path: Path, video: Labell
     is_shown = _has_frames(video, labels, path, NO_VIDEO, everywhere=is_renamed)
     if is_shown is not None:
         return Fit.SAME if is_shown else Fit.OTHER
-    is_resized = stored.size is not None and not stored.crop and stored.size != video.frames.size()
+    size = video.frames.with_size(stored.size).size()
+    is_resized = stored.size is not None and not stored.crop and stored.size != size
     return Fit.CHANGED if is_resized or other_length(stored, video) else Fit.UNKNOWN
 
 
@@ -266,7 +273,7 @@ def _shows(
     image = video_frame(first, original) if image is None else image
     if image is None:
         return None
-    frame = video_frame(first, video)
+    frame = video_frame(first, video.with_size((image.shape[0], image.shape[1])))
     if frame is not None and frame.shape != image.shape and first.video.crop:
         left, top, right, bottom = first.video.crop
         frame = frame[top:bottom, left:right]

@@ -2,6 +2,7 @@
 
 from contextlib import ExitStack
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 import torch
@@ -10,8 +11,10 @@ from torch import Tensor, nn
 
 from retracker import shell
 from retracker.detection.detector import Detector
+from retracker.media.cropping import crop_of
 from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource, VideoFile, Window, open_frames
+from retracker.media.track_files import stored_frame_size
 from retracker.media.tracked_images import describe_images
 from retracker.results import TrackResult, read_tracks
 from retracker.results.review import contradicting_keyframes, doubtful_mask
@@ -37,6 +40,7 @@ from retracker.study.results.result_files import (
     Request,
     ResultFiles,
     claim,
+    files_named,
     stills_hash,
 )
 from retracker.tracking.journal import Journal
@@ -82,6 +86,7 @@ def track_video(
             if is_live(video)
             else detecting.open_recording(args, given, window)
         )
+        source = as_stored(args, source, name)
         queries, names = chosen_points(args, source)
         measuring.check_angles(args, names.points, queries.num_points)
         if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
@@ -104,6 +109,21 @@ def track_video(
         if failures := writing.begin_result(files, contents):
             raise ValueError("; ".join(failures.values()))
         return Outcome("done before", studies.as_reviewed(contents, files))
+
+
+def as_stored(args: TrackOptions, source: FrameSource, name: str) -> FrameSource:
+    """Leave a video uncropped if the stored work that a run builds on lies in its whole frames."""
+    if not (source.files and crop_of(source.files[0])):
+        return source
+    results = [path for path in (args.queries, args.keyframes) if path is not None]
+    if detecting.has_detector(args):
+        results.append(files_named(args.out, name).path("npz"))
+    study = studies.study_of(args)
+    if record := study and study.record(Path(source.where)):
+        source = source.with_size((record.video.height, record.video.width))
+    for path in results:
+        source = source.with_size(stored_frame_size(path))
+    return source
 
 
 def finish_video(

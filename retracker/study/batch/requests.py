@@ -81,6 +81,8 @@ def identified(
     video = video_facts(args.out, tracked_as, source.files)
     if source.is_stills:
         video.append(names_hash(source.images))
+    if source.revision and not isinstance(queries, Detector):  # a detector's tracks may have been reviewed
+        video.append(source.revision)
     run = run_facts(args, model, video, queries, names).digest()
     request = replace(request, run=run, tracked_as=tracked_as)
     if isinstance(queries, Detector) and len(queries.keyframes):

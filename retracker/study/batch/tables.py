@@ -10,6 +10,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.geometry.coords import inside
+from retracker.media.cropping import Uncropped
 from retracker.media.labels import PIXEL_CENTRE, reading
 from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
 from retracker.media.resizing import format_size
@@ -57,7 +58,8 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
     Of an earlier result they are the queries, or with ``keyframes`` all that a person gave.
     Raises ValueError if they belong to another video.
     """
-    where = source.where, source.window, source.files, source if source.is_stills else None
+    video = next((file for file in source.files if isinstance(file, Uncropped)), source.where)
+    where = video, source.window, source.files, source if source.is_stills else None
     labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
     labels = labels or reading.read_queries(path, *where, is_strict=keyframes)
     check_size(labels.size, source, path)

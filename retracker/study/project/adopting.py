@@ -58,7 +58,7 @@ def _apply(
     path = result.path if _is_only_copy(result, own) and not restores else result.unreviewed
     with naming(path, path.name):
         tracks = read_tracks(path)
-    check_video(tracks, session.clip, path.name)
+    check_video(tracks, session, path.name)
     is_reviewed = path == result.path and bool(result.review)
     is_untouched = not (own or session.edited)
     with session.derived() if is_untouched else nullcontext():  # it needs no copy of its result

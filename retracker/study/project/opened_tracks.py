@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from retracker.media.cropping import crop_of
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_queries
@@ -60,6 +61,10 @@ def read_upload(path: Path, clip: SessionClip) -> Labels:
         labels = read_queries(path, str(nowhere), is_upload=True)
     except ValueError as error:
         raise ValueError(str(error).replace(str(nowhere), clip.name)) from error
+    if (crop := crop_of(clip.path)) and labels.size == crop.whole_size:
+        corner = labels.queries.new_tensor([0, crop.left, crop.top])
+        predicted = None if labels.predicted is None else labels.predicted - corner
+        labels = replace(labels, queries=labels.queries - corner, predicted=predicted, size=crop.size)
     return replace(labels, description=labels.description.replace(str(nowhere.resolve()), clip.name))
 
 
@@ -76,8 +81,8 @@ def open_labels(session: Session, labels: Labels) -> None:
 
 def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     """Add the points of a result with their tracks. Raises UserError if it belongs to another video."""
+    check_video(result, session, name)
     clip, frames = session.clip, np.asarray(frame_numbers(result))
-    check_video(result, clip, name)
     names = point_names(result.names or [""] * result.tracks.shape[1])
     session.check_room(names)
     if _is_detected(result):
@@ -127,9 +132,11 @@ def detected_result(session: Session) -> VideoTracks:
         return result_of(session, keys)[0]
 
 
-def check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
-    """Raise UserError unless a result has tracks that fit this video."""
-    frames = np.asarray(frame_numbers(result))
+def check_video(result: VideoTracks, session: Session, name: str) -> None:
+    """Raise UserError unless a result fits this video, which loses its crop for that if it has no points."""
+    if result.size != session.clip.size and not session.points:
+        session.take_size(result.size)
+    clip, frames = session.clip, np.asarray(frame_numbers(result))
     if result.size not in (None, clip.size):
         sizes = f"{format_size(result.size or clip.size)}, but {clip.name} has {format_size(clip.size)}"
         raise UserError(f"{name}: belongs to a video of {sizes}")

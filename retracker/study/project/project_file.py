@@ -231,6 +231,8 @@ class Project:
 
     def restore(self, session: Session) -> str:
         """Give a session the saved work; returns the warning of ``work_on``."""
+        if not session.edited:
+            session.take_size((self.video.height, self.video.width))
         work, remark = self.work_on(session.clip)
         with session.lock:
             if session.edited:

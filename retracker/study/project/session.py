@@ -14,6 +14,7 @@ import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
+from retracker.media.cropping import with_frame_size
 from retracker.media.video import iterate_timed
 from retracker.study.errors import Conflict, NotFound, UserError
 from retracker.study.project.clips import FrameCache, ListedVideo, SessionClip, open_clip
@@ -178,6 +179,16 @@ class Session:
                     self.fault = str(error)
                     raise
             return self._clip, self._work
+
+    def take_size(self, size: tuple[int, int] | None) -> None:
+        """Read the video uncropped from now on, if the work that it is about to get has that size."""
+        with self.lock:
+            if (path := with_frame_size(self.video.path, size)) is self.video.path:
+                return
+            self.video = self.video._replace(path=path)
+            self.frames = FrameCache()
+            if self._clip is not None:
+                self._clip = replace(open_clip(path, self.video.name), num_frames=self._clip.num_frames)
 
     def unload(self) -> None:
         """Free its memory, undo history included, unless it is in use or has work that is not stored."""

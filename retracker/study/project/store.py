@@ -94,6 +94,7 @@ class Store:
         """Restore the stored work. A point whose file is lost keeps its labels."""
         if (record := session.stored) is None:
             return
+        session.take_size((record.video.height, record.video.width))
         clip = replace(session.clip, num_frames=record.video.num_frames or session.clip.num_frames)
         if clip.num_bytes != record.video.bytes:
             raise UserError(f"{clip.name} has changed; its labels return when the earlier file does")

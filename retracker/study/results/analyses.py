@@ -11,6 +11,7 @@ from unicodedata import normalize
 import numpy as np
 import torch
 
+from retracker.media.cropping import with_frame_size
 from retracker.media.folders import is_video
 from retracker.media.labels import deeplabcut_predictions, sleap_predictions
 from retracker.media.labels.containers import hdf5_names
@@ -82,13 +83,13 @@ class Analysis(NamedTuple):
                 grid, slots = deeplabcut_predictions.read_predictions(self.file), Slots.TRACKED
             else:
                 grid, slots = sleap_predictions.read_predictions(self.file, self.sleap_video)
-            info = probe(video) if video else None
+            info = probe(with_frame_size(video, self.frame_size)) if video else None
             size = (info.height, info.width) if info else None
             self._check_size(size)
             num_frames = self._num_frames(grid, video, info)
             with self._naming_file():
                 grid = self.metadata.in_video(grid, size, min_confidence)
-                tracks = _tracks_of(grid, num_frames, min_confidence, info, size or self._size)
+                tracks = _tracks_of(grid, num_frames, min_confidence, info, size or self.frame_size)
                 check_slots(tracks, slots)
             return tracks
         except ValueError as error:  # the browser app shows no paths of the server
@@ -96,7 +97,7 @@ class Analysis(NamedTuple):
             raise ValueError(cause.replace(str(video), video.name) if video else cause) from error
 
     @property
-    def _size(self) -> Size | None:
+    def frame_size(self) -> Size | None:
         """That of the whole frames, if the file knows it."""
         return self.metadata.size or (None if self.stored.crop else self.stored.size)
 
@@ -108,8 +109,13 @@ class Analysis(NamedTuple):
             raise ValueError(f"{self.file}: {error}") from error
 
     def _check_size(self, size: Size | None) -> None:
-        if size and self._size and self._size != size and not self.metadata.is_of_resized_copy(size):
-            sizes = f"{format_size(self._size)}, but the video has {format_size(size)}"
+        if (
+            size
+            and self.frame_size
+            and self.frame_size != size
+            and not self.metadata.is_of_resized_copy(size)
+        ):
+            sizes = f"{format_size(self.frame_size)}, but the video has {format_size(size)}"
             raise ValueError(f"{self.file}: was made for frames of {sizes}")
 
     def _num_frames(self, grid: LabelGrid, video: Path | None, info: VideoInfo | None) -> int:

@@ -16,6 +16,7 @@ from torch import nn
 
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
+from retracker.media.cropping import crop_of
 from retracker.media.files import existing_file, sample_of, write_text
 from retracker.media.video import probe
 from retracker.study.setup.backgrounds import WHOLE, Part, background_of, decoded, sampled_frames
@@ -58,7 +59,7 @@ class Placer:
 
     def view(self, video: Path, part: Part = WHOLE) -> View:
         """The frames that the user has chosen are looked at by themselves only if they may avoid a bump."""
-        sample = sample_of(existing_file(video))
+        sample = _name_of(video)
         with self._lock:
             whole = self._kept_view(video, sample, WHOLE)
             return self._kept_view(video, sample, tuple(part)) if whole.is_bumped else whole
@@ -72,7 +73,7 @@ class Placer:
 
     def place(self, setup: Setup, video: Path, pixel_aspect: float, part: Part = WHOLE) -> Placement:
         """Place a setup that has a background. One without is of this video, which may have been bumped."""
-        name = f"{_hash(setup.background or b'')}-{sample_of(existing_file(video))[:24]}"
+        name = f"{_hash(setup.background or b'')}-{_name_of(video)}"
         basis = basis_of(setup, part)
         with self._lock:
             pair = self._pairs.setdefault(name, self._pairs.get(name) or self._recall(name))
@@ -149,7 +150,7 @@ class Placer:
         return replace(found, camera=in_videos(found.camera), box=in_videos(found.box))
 
     def _read_view(self, video: Path, sample: str, part: Part) -> View:
-        name = sample[:24] if part == WHOLE else f"{sample[:24]}-{part[0]}-{part[1]}"
+        name = sample if part == WHOLE else f"{sample}-{part[0]}-{part[1]}"
         with suppress(*DAMAGED):
             known = self._recall(name)
             decoded(background := b64decode(known["background"]))
@@ -201,6 +202,11 @@ def _layout(setup: Setup, pixel_aspect: float, to_background: Similarity) -> Lay
         xy for shape in shapes for xy in ([shape.centre] if isinstance(shape, Circle) else shape.outline)
     ]
     return Layout(places(outline), setup.arena is not None, places(anchors))
+
+
+def _name_of(video: Path) -> str:
+    """Under this name, what was found in a video's frames is kept."""
+    return sample_of(existing_file(video))[:24] + ("-cropped" if crop_of(video) else "")
 
 
 def _hash(content: bytes) -> str:

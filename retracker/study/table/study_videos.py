@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
+from retracker.media.track_files import stored_frame_size
 from retracker.results import TrackResult, read_tracks
 from retracker.study.batch.states import ResultStates, State
 from retracker.study.project.listing import UNUSED, WorkDone
@@ -59,6 +60,13 @@ class StudyVideo(NamedTuple):
             has_video = self.path != self.result and self.path.is_file()
             return self.analysis.tracks(self.path if has_video else None, min_confidence)
         return read_tracks(self.result)
+
+    def frame_size(self) -> tuple[int, int] | None:
+        """The size of the frames in which its tracks or its labels lie, if their files state it."""
+        if self.analysis is not None:
+            return self.analysis.frame_size
+        labelled = (self.record.video.height, self.record.video.width) if self.record else None
+        return (stored_frame_size(self.result) if self.result else None) or labelled
 
     def with_analysis(self, analysis: Analysis | None) -> StudyVideo:
         """Give it another program's result, unless that would hide a failure of the user's own work."""

@@ -7,6 +7,7 @@ from pathlib import Path
 from posixpath import splitext
 from typing import NamedTuple
 
+from retracker.media.cropping import crop_of, with_frame_size
 from retracker.media.files import folded
 from retracker.media.folders import is_video
 from retracker.media.video import probe
@@ -169,4 +170,6 @@ def _file_of(video: StudyVideo) -> Path | None:
     if path.suffix == ".npz":
         known = known_video(path)
         path = Path("" if known.has_other_contents(known.place) else known.place)
-    return path if is_video(path) and path.is_file() else None
+    if not (is_video(path) and path.is_file()):
+        return None
+    return with_frame_size(path, video.frame_size()) if crop_of(path) else path
