@@ -181,8 +181,8 @@ def test_reruns_file_is_one(folder, run):
 
 
 def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch):
-    def decode(path):
-        for t, frame in enumerate(iterate_timed(path)):
+    def decode(*arguments):
+        for t, frame in enumerate(iterate_timed(*arguments)):
             if t == 3:
                 signal.raise_signal(signal.SIGINT)
             yield frame
