@@ -77,7 +77,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         codes = {failure.exitcode for failure in error.failures.values()}
         return next((code for code in (MISTAKE, HUNG, STOPPED) if code in codes), FAILURE)
     except SignalException as received:
-        if received.sigval in signals("SIGTERM", "SIGUSR1"):  # forwarded; all processes have saved
+        if received.sigval in signals("SIGTERM", "SIGUSR1", "SIGINT"):  # forwarded; all processes have saved
             return STOPPED
         raise
     return 0

@@ -37,15 +37,16 @@ def test_the_code_that_tells_most_is_that_of_the_agent(tmp_path, codes, code, st
 
 
 def start_saving_agent(folder):
-    saves = f"trap 'echo saved > {folder}/saved; exit 75' TERM;"
+    saves = f"trap 'echo saved > {folder}/saved; exit 75' TERM INT;"
     saves += f" touch {folder}/ready; while kill -0 $PPID; do sleep 0.1; done"
     return start_agent("--nproc-per-node=1", "bash", "-c", saves)
 
 
-def test_an_agent_that_is_told_to_stop_says_so_when_its_processes_have_saved(tmp_path):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_an_agent_that_is_told_to_stop_says_so_when_its_processes_have_saved(number, tmp_path):
     agent = start_saving_agent(tmp_path)
     wait_for((tmp_path / "ready").exists)
-    agent.terminate()
+    os.kill(agent.pid, number)
     agent.join(60)
     assert agent.exitcode == 75 and (tmp_path / "saved").exists()
 
@@ -79,15 +80,19 @@ def test_a_mistake_in_a_training_under_a_daemon_is_not_tried_again(tmp_path):
 @pytest.mark.slow
 def test_processes_have_time_to_save_when_another_node_joins(started, free_port, tmp_path):
     """Longer than the 30 s that torch leaves them by itself."""
-    saves = f"trap 'sleep 32; echo saved > {tmp_path}/saved; exit 75' TERM; touch {tmp_path}/ready;"
-    saves += f" until [[ -e {tmp_path}/saved ]]; do sleep 0.1; done"
+    saved = tmp_path / "saved"
+    saves = (
+        f"trap '[[ -e {saved} ]] || sleep 32; echo saved > {saved}; exit 75' TERM; touch {tmp_path}/ready;"
+    )
+    # A busy second node may miss the last call, and would fail if the first one then ended without it.
+    saves += " until [[ $WORLD_SIZE == 2 ]]; do sleep 0.1; done"
     words = [each.replace("localhost:0", f"localhost:{free_port}") for each in AGENT if "nnodes" not in each]
     words += ["--nnodes=1:2", "--rdzv-id=both", "--rdzv-conf=last_call_timeout=1", "bash", "-c", saves]
     environ = os.environ | {"PET_SHUTDOWN_TIMEOUT": "110", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE": "1"}
     first = started(*words, env=environ)
     wait_for((tmp_path / "ready").exists)
     second = started(*words, env=environ)
-    assert (first.wait(200), second.wait(200)) == (0, 0) and (tmp_path / "saved").exists()
+    assert (first.wait(200), second.wait(200)) == (0, 0) and saved.exists()
 
 
 @pytest.mark.slow
