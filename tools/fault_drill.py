@@ -291,6 +291,7 @@ def fill_disk(job: Job, _: random.Random) -> None:
 
 def newest_after_kill(job: Job) -> Path:
     """Kill the job; returns last.ckpt, or the one before it if that was renamed as damaged."""
+    job.wait(lambda: any(job.checkpoints.glob("last*.ckpt")), "a checkpoint")  # a slow machine has none yet
     job.kill()
     return min(job.checkpoints.glob("last*.ckpt"), key=lambda path: (len(path.name), path.name))
 
