@@ -7,9 +7,8 @@ import hashlib
 import json
 import logging
 import shutil
-import signal
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import asdict
 from pathlib import Path
 from types import MappingProxyType
@@ -27,9 +26,11 @@ from retracker.heartbeat import note_phase
 from retracker.media.files import file_digest, write_text
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
-from retracker.training.callbacks import SIGNALS, Preempted, without_announcements
+from retracker.training.callbacks import Preempted, without_announcements
+from retracker.training.identity import read_config, store_config, with_folders_by_key
 from retracker.training.parts.fitting import Fitting, Part
 from retracker.training.parts.selection import Selected, Selection, stated_stages
+from retracker.training.stopping import on_stop_signals
 from retracker.training.summary import TRACKER as TRACKER
 from retracker.training.summary import VERDICTS, read_record, write_summary
 from retracker.training.weight_files import rebuilt, reconfigured, with_part_of
@@ -57,8 +58,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     note_phase("preparing the parts")
     selection = build_selection(cfg)
     fitting = fitting_of(cfg, folder / "unfinished", log.info)
-    folder.mkdir(parents=True, exist_ok=True)
-    OmegaConf.save(cfg, folder / "config.yaml")
+    store_config(cfg, folder, is_fresh=False)
     net = fit_and_select(cfg, net, selection, fitting)
     save_safetensors(net, net.config, tracker)
     if lacking := missing_stages(net):
@@ -110,11 +110,16 @@ def write_verdicts(selected: Selected, path: Path) -> None:
 def fingerprint(cfg: DictConfig, net: ReTracker) -> str:
     """A name for all that the tracker depends on: with other weights or settings its parts start anew."""
     whole = to_dict(cfg)
-    keys = ("part", "part_limit", "selection", "tracking", "seed")
-    settings = {key: whole[key] for key in keys if key in whole}
-    settings["data"] = {key: value for key, value in whole["data"].items() if key not in OF_LOADERS}
-    text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), settings], default=str)
+    text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), of_parts(whole)], default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
+def of_parts(config: Mapping) -> dict[str, object]:
+    """The settings that the parts read."""
+    keys = ("part", "part_limit", "selection", "tracking", "seed")
+    settings = {key: config[key] for key in keys if key in config}
+    settings["data"] = {key: value for key, value in config["data"].items() if key not in OF_LOADERS}
+    return settings
 
 
 def build_parts(cfg: DictConfig) -> dict[str, Part]:
@@ -197,24 +202,24 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
 
 
 def unfinished_run(cfg: DictConfig) -> Path | None:
-    """The newest directory of this name that lacks its tracker; None if the user chose a directory."""
+    """The newest directory where these parts of these weights are unfinished; None if the user chose one."""
     output = Path(cfg.paths.output_dir)
     if output.name != cfg.paths.date:
         return None
-    runs = {path.parents[1] for path in output.parent.glob(f"*/{PARTS}/*")}
+
+    def work_of(config: Mapping | None) -> object:
+        return config and (config.get("ckpt"), of_parts(with_folders_by_key(config)))
+
+    begun = output.parent.glob(f"*/{PARTS}/*")
+    own = work_of(to_dict(cfg))
+    runs = {folder.parents[1] for folder in begun if work_of(read_config(folder)) == own}
     return max((run for run in runs if not (run / TRACKER).exists()), default=None)
 
 
-@contextmanager
-def stopped_by_signals() -> Iterator[None]:
-    """Raise Preempted at a cluster's signal. While a part is trained, its trainer saves first."""
+def stopped_by_signals() -> AbstractContextManager[None]:
+    """Raise Preempted at a cluster's signal or Ctrl-C. While a part is trained, its trainer saves first."""
 
-    def stop(*_: object) -> None:
+    def stop(_: int) -> None:
         raise Preempted
 
-    before = {number: signal.signal(number, stop) for number in SIGNALS}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    return on_stop_signals(stop)

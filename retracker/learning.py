@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 import torch
 from hydra.utils import instantiate
-from omegaconf import DictConfig, ListConfig, OmegaConf
+from omegaconf import DictConfig, ListConfig
 
 from retracker.configuration import compose_config, quoted, to_dict
 from retracker.cpu.threads import keep_to_quota
@@ -40,6 +40,7 @@ from retracker.progress import share_bar, with_progress, write_line
 from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.snapshot import digest_of_tensors
 from retracker.training.callbacks import Preempted, without_announcements
+from retracker.training.identity import store_config
 
 DETECTOR, DIGEST, SHEET = "detector.safetensors", "labels.txt", "labels.png"
 LANDMARKS = "landmarks"  # the folder of their run
@@ -247,7 +248,8 @@ def from_lessons(lessons: Sequence[Lesson], arguments: Sequence[str], listener: 
 def trained(cfg: DictConfig, lesson: Lesson, listener: Listener) -> Detector:
     net_config = to_dict(cfg.model) if lesson.earlier is None else lesson.earlier.net_config
     cfg.model = {**net_config, "num_parts": len(lesson.labels.parts)}
-    write_text(Path(cfg.paths.output_dir, "config.yaml"), OmegaConf.to_yaml(cfg))
+    folder = Path(cfg.paths.output_dir)
+    store_config(cfg, folder, is_fresh=not any(folder.glob("checkpoints/*.ckpt")))
     with torch.random.fork_rng(devices=[]), torch.enable_grad(), without_denormals():
         torch.default_generator.manual_seed(cfg.seed)
         try:

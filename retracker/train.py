@@ -27,7 +27,7 @@ from typing import Any
 import pytorch_lightning as pl
 import torch
 from hydra.utils import instantiate
-from omegaconf import DictConfig, OmegaConf
+from omegaconf import DictConfig
 from pytorch_lightning.plugins.environments import LightningEnvironment
 from pytorch_lightning.utilities import rank_zero_only
 from torch import nn
@@ -59,11 +59,11 @@ from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.heartbeat import heartbeat, note_phase
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
-from retracker.launch import DATE, REQUEUES
+from retracker.launch import DATE, MAY_SEARCH, REQUEUES
 from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.first import on_first_process
 from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu_memory_gib, launch_of
-from retracker.launch.place import ALONE, num_devices, place, run_id
+from retracker.launch.place import ALONE, may_search, num_devices, place, run_id
 from retracker.launch.processes import recorded
 from retracker.launch.trainer import build_trainer
 from retracker.losses.booster import BoosterLoss
@@ -83,16 +83,19 @@ from retracker.training.fine_tuning import (
     start_from,
     train_only,
 )
+from retracker.training.identity import run_to_resume, store_config
 from retracker.training.image_logging import MatchPictures, Pictures
+from retracker.training.loops import step_loop
 from retracker.training.module import NetModule, keep_global_batch
 from retracker.training.overruled import check_parts_alone, check_start
+from retracker.training.parts.trainer import fit_interruptibly
 from retracker.training.pilot import Pilot
 from retracker.training.real_videos import RealVideoValidation
-from retracker.training.resume import checkpoint_to_resume, run_to_resume
+from retracker.training.resume import checkpoint_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.token_cache import cache_tokens
 from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation, net_as_shipped
-from retracker.training.wandb_logger import mark_preempted
+from retracker.training.wandb_logger import WandbLogger, mark_preempted
 from retracker.training.weight_files import load_tracker
 
 log = logging.getLogger(__name__)
@@ -127,11 +130,11 @@ def train(cfg: DictConfig, stated: Sequence[str] = ()) -> pl.Trainer:
     keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
     output_dir = Path(cfg.paths.output_dir)
     if trainer.is_global_zero:
-        describe_run(cfg, data)
+        describe_run(cfg, data, trainer, is_fresh=resume is None)
     note_phase("training the network")
     try:
         with recorded(output_dir, os.environ, trainer.global_rank):
-            trainer.fit(module, data, ckpt_path=resume, weights_only=True)
+            fit_interruptibly(trainer, module, data, resume)
     except Preempted:
         pass  # see training_exit_code
     except (RuntimeError, MemoryError) as error:
@@ -150,11 +153,11 @@ def check_parts(cfg: DictConfig, net: nn.Module, stated: Sequence[str]) -> None:
         log.warning("this run fits no parts (finish=false), so it does not use %s", ", ".join(of_parts))
 
 
-def describe_run(cfg: DictConfig, data: StreamModule) -> None:
-    """Save the configuration, and log what the run trains on."""
-    output_dir = Path(cfg.paths.output_dir)
-    output_dir.mkdir(parents=True, exist_ok=True)
-    OmegaConf.save(cfg, output_dir / "config.yaml")
+def describe_run(cfg: DictConfig, data: StreamModule, trainer: pl.Trainer, *, is_fresh: bool) -> None:
+    """Store the configuration of a new run, and log what this start trains on."""
+    store_config(cfg, Path(cfg.paths.output_dir), is_fresh=is_fresh)
+    if isinstance(trainer.logger, WandbLogger):
+        trainer.logger.config = to_dict(cfg)
     log.info("data: %s", data.stream.describe())
     for use in cache_uses(cfg.data):
         log.info("cache: %s", use.describe())
@@ -348,7 +351,7 @@ def explain_error(error: Exception, data: StreamModule | None, cfg: DictConfig) 
 def training_exit_code(trainer: pl.Trainer, *, has_more_to_do: bool = False) -> int:
     """The exit code of a training that has finished or was stopped by a signal."""
     stopped = [each for each in trainer.callbacks if isinstance(each, Checkpoints) and each.stopped]
-    if not stopped or (trainer.global_step >= trainer.max_steps and not has_more_to_do):
+    if not stopped or (has_ended(trainer) and not has_more_to_do):
         return 0
     return of_this_rank(FAILURE if any(each.num_failures for each in stopped) else STOPPED, trainer)
 
@@ -390,10 +393,11 @@ def start_or_resume(cfg: DictConfig, arguments: Sequence[str]) -> int:
     """Train, or only fit parts, in the folder of this run or of the one it resumes; returns the exit code."""
     is_parts_alone = not cfg.get("train_network", default_value=True)
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
-    if cfg.resume == "auto" and DATE not in os.environ and (earlier := earlier_run(cfg)):
+    if cfg.resume == "auto" and may_search(os.environ) and (earlier := earlier_run(cfg)):
         os.environ[DATE] = earlier.name
         cfg = compose_config("train", arguments)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
+    os.environ.pop(MAY_SEARCH, None)
     with caching_in(Path(cfg.paths.cache_dir)):
         if is_parts_alone:
             return fit_parts_alone(cfg, stated_keys(arguments))
@@ -548,14 +552,13 @@ def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker
 
 def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
     stopped = "" if has_ended(trainer) else " (stopped early; resume=auto goes on)"
-    scores = {
-        "loss": "train/loss",
-        "val AJ": "val/AJ",
-        "DAVIS AJ": "val/davis_AJ",
-        "DAVIS AJ of the network alone": "val/davis_network_AJ",
-    }
-    latest = trainer.callback_metrics
-    measured = "".join(f", {name} {latest[key]:.3f}" for name, key in scores.items() if key in latest)
+    names = {"val/AJ": "val AJ", "val/davis_AJ": "DAVIS AJ"}
+    names["val/davis_network_AJ"] = "DAVIS AJ of the network alone"
+    loop, loss = step_loop(trainer), trainer.callback_metrics.get("train/loss")
+    measured = "" if loss is None else f", loss {loss:.3f}"
+    if scores := [f"{name} {loop.scores[key]:.3f}" for key, name in names.items() if key in loop.scores]:
+        is_current = loop.validated_step == trainer.global_step
+        measured += (", " if is_current else f"; at step {loop.validated_step}: ") + ", ".join(scores)
     say(f"trained {trainer.global_step} steps{stopped}{measured}")
     say(f"checkpoints: {folder / 'checkpoints'}")
     say(f"summary: {folder / 'summary.html'}")

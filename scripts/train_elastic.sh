@@ -57,6 +57,8 @@ fi
 [[ "$processes" =~ ^[1-9][0-9]*$ ]] || wrong "--processes: expected a number, got '$processes'"
 if [[ "$nnodes" == 1 || "$nnodes" == 1:1 ]]; then
     head=${head:-localhost:0} # 0: any free port
+    # Without a name, the user's own resume=auto means an earlier run; that of run_a100.sh is only for restarts.
+    [[ -n "$id" || " $* " != *" resume=auto "* ]] || export RETRACKER_MAY_SEARCH=1
     id=${id:-$(date +%Y-%m-%d_%H-%M-%S)}
 elif [[ -z "$head" && -n "${SLURM_JOB_ID:-}" ]]; then
     hosts=$(scontrol show hostnames "$SLURM_NODELIST")

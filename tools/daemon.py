@@ -150,6 +150,7 @@ class Daemon:
     def __init__(self, folder: Path, command: Sequence[str], options: argparse.Namespace) -> None:
         self.folder, self.command, self.options = folder, list(command), options
         self.stopping, self.writing = threading.Event(), threading.Lock()
+        self.num_interrupts = 0  # times that Ctrl-C was pressed
         self.status = Status(WAITING, "", self.command, time.time())
         size = int(options.log_mb * host.MEGABYTE)
         self.log = RotatingFileHandler(folder / "log", maxBytes=size, backupCount=options.logs, delay=True)
@@ -166,9 +167,13 @@ class Daemon:
             record = ProcessRecord.of(DAEMON, os.getpid())
             record.write(self.folder)
             for number in (signal.SIGTERM, signal.SIGINT):
-                signal.signal(number, lambda *_: self.stopping.set())
+                signal.signal(number, self._on_signal)
             own = {processes.DAEMON_RECORD: json.dumps(asdict(record))}
             return self._restart_loop({DATE: self.options.name, **os.environ, **own})
+
+    def _on_signal(self, number: int, _frame: object) -> None:
+        self.num_interrupts += number == signal.SIGINT
+        self.stopping.set()
 
     def _restart_loop(self, environ: Mapping[str, str]) -> Status:
         options, failures, in_a_row = self.options, [], 0  # failures: their times
@@ -223,10 +228,11 @@ class Daemon:
         return child.returncode
 
     def _stop(self, child: subprocess.Popen) -> None:
-        """Ask the command to stop; kill it and its descendants if they take too long."""
+        """Ask the command to stop; kill it and its descendants after the grace time or a second Ctrl-C."""
         everybody = descendants(os.getpid())
         child.send_signal(signal.SIGTERM)
-        if wait_until(lambda: child.poll() is not None, self.options.grace):
+        wait_until(lambda: child.poll() is not None or self.num_interrupts > 1, self.options.grace)
+        if child.poll() is not None:
             wait_until(lambda: not still_running(everybody), ORPHAN_TIMEOUT)
         kill(everybody)
         child.wait()

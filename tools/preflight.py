@@ -45,6 +45,7 @@ from retracker.launch.place import (
     ELASTIC,
     LaunchInfo,
     choose_precision,
+    may_search,
     num_devices,
     place,
     run_id,
@@ -159,7 +160,7 @@ def describe(
     cfg = fitted_to_gpus(cfg, overrides, num_processes)
     at_once = cfg.data.batch_size * num_processes
     clips = clips_per_step(cfg, num_processes) or at_once * cfg.trainer.accumulate_grad_batches
-    searching = cfg.resume == "auto" and DATE not in os.environ
+    searching = cfg.resume == "auto" and may_search(os.environ)
     return {
         "host": socket.gethostname(),
         "launcher": here.launcher,
@@ -171,7 +172,7 @@ def describe(
         "length": length_of(cfg, clips, num_processes),
         "parameters": plan.num_parameters,
         "data_root": cfg.data_root,
-        "output_dir": f"{plan.output_dir}{' or that of the newest run of this name' if searching else ''}",
+        "output_dir": f"{plan.output_dir}{' or that of its earlier run' if searching else ''}",
         "resume": cfg.resume,
         "revision": first.revision,
         "versions": dict(first.versions),
@@ -342,7 +343,7 @@ def check_weights(cfg: DictConfig) -> Finding:
         if cfg.pretrained != "none":
             files += fetch_pretrained(model, cfg.pretrained, cache_dir, fresh=fresh).values()
     except (FileNotFoundError, ValueError) as error:
-        may_resume = cfg.resume == "auto" and DATE not in os.environ  # an earlier run, which has them
+        may_resume = cfg.resume == "auto" and may_search(os.environ)  # an earlier run, which has them
         return Finding("weights", WARNING if may_resume else FAILURE, str(error))
     return Finding("weights", OK, ", ".join(map(str, files)) or "nothing to download")
 

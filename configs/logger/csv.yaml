@@ -1,4 +1,4 @@
-_target_: pytorch_lightning.loggers.CSVLogger
+_target_: retracker.training.csv_logger.CSVLogger
 save_dir: ${paths.output_dir}
 name: csv
 version: ""

@@ -256,13 +256,14 @@ def pad_points(sample: VideoSample, num_points: int) -> VideoSample:
 
 
 def init_worker(_: int) -> None:
-    """Limit a worker to one thread, and let it survive a cluster's signal to the whole process group.
+    """Limit a worker to one thread, and let it survive Ctrl-C or a cluster's signal to the process group.
 
     The main process saves and stops. On exit it sends SIGTERM to remaining workers and waits for them, so
     they delay that signal instead of ignoring it.
     """
     torch.set_num_threads(1)
     cv2.setNumThreads(0)  # 0: in the caller's own thread
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     if sys.platform != "win32":
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, lambda *_: signal.alarm(GRACE_S))

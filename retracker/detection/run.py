@@ -7,6 +7,7 @@ schedule again, with a new net in a reduced crop. Only such a subject keeps its 
 
 import json
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
@@ -187,8 +188,11 @@ class Run:
         (checkpoints,) = (each for each in callbacks if isinstance(each, Checkpoints))
         callbacks.append(Telling(self.listener.between(self.share_before, 1.0), checkpoints, cfg.total_steps))
         trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
-        fit_interruptibly(trainer, module, data, self.resume)
-        if checkpoints.signalled:
+        with suppress(Preempted):
+            fit_interruptibly(trainer, module, data, self.resume)
+        if checkpoints.interrupted:  # now that the state is saved, it ends the caller's program, too
+            raise KeyboardInterrupt
+        if checkpoints.signalled or checkpoints.stopped:
             raise Preempted
 
     def assess(self, detector: Detector, frames: list[LabelledFrame]) -> None:

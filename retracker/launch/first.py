@@ -17,14 +17,14 @@ PATIENCE = timedelta(days=7)
 def on_first_process(work: Callable[[], int]) -> int:
     """Call ``work`` in rank 0, and return its exit code in all. The others wait without using their GPUs.
 
-    They must not end earlier, also not by a cluster's signal: srun and torchrun would then end the first.
+    They must not end earlier, also not by a signal: srun and torchrun would then end the first.
     """
     if not distributed.is_initialized():
         return work()
     group: Any = distributed.new_group(backend="gloo", timeout=PATIENCE)
     code = torch.tensor(FAILURE)
     if distributed.get_rank() > 0:
-        for number in signals("SIGTERM", "SIGUSR1"):
+        for number in signals("SIGTERM", "SIGUSR1", "SIGINT"):
             signal.signal(number, signal.SIG_IGN)
     try:
         if distributed.get_rank() == 0:

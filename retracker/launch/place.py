@@ -15,7 +15,7 @@ from lightning_fabric.plugins.environments import (
     TorchElasticEnvironment,
 )
 
-from retracker.launch import DATE
+from retracker.launch import DATE, MAY_SEARCH
 from retracker.launch.processes import start_ticks
 
 ALONE, ELASTIC, SLURM = "alone", "torchrun", "SLURM"
@@ -127,6 +127,11 @@ def run_id(environ: Mapping[str, str]) -> str | None:
         job = f"{environ['SLURM_ARRAY_JOB_ID']}_{environ['SLURM_ARRAY_TASK_ID']}"
     # Each step is a run: a batch script may train in a loop. A requeued job counts its steps from 0 again.
     return f"job{job}" + ("" if step == "0" else f"_step{step}")
+
+
+def may_search(environ: Mapping[str, str]) -> bool:
+    """Whether resume=auto looks among the earlier runs: not if a job, a daemon or the user names the run."""
+    return DATE not in environ or MAY_SEARCH in environ
 
 
 def _agent_start() -> str:

@@ -13,6 +13,7 @@ from retracker.configuration import to_dict
 from retracker.devices import best_device
 from retracker.launch.place import choose_precision, trainer_settings
 from retracker.training.callbacks import Checkpoints
+from retracker.training.loops import with_own_loops
 
 
 def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
@@ -23,6 +24,7 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
     if cfg.trainer.accelerator == "auto" and torch.backends.mps.is_available():
         own["accelerator"] = best_device(to_train=True)
     trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
+    trainer = with_own_loops(trainer)
     if isinstance(trainer.strategy, DDPStrategy):
         # Buffers never differ: batch statistics are frozen.
         trainer.strategy._ddp_kwargs |= {"forward_sync_buffers": False, "gradient_as_bucket_view": True}
@@ -40,9 +42,6 @@ def reporting(cfg: DictConfig) -> dict[str, int]:
     changes = {}
     if 0 < steps < cfg.trainer.log_every_n_steps:
         changes["log_every_n_steps"] = 1
-    batches = steps * cfg.trainer.accumulate_grad_batches
-    if isinstance(cfg.trainer.val_check_interval, int) and 0 < batches < cfg.trainer.val_check_interval:
-        changes["val_check_interval"] = batches
     if cfg.ckpt is not None and not cfg.trainer.num_sanity_val_steps:
         changes["num_sanity_val_steps"] = -1  # all batches
     return changes

@@ -9,7 +9,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,12 +26,13 @@ from torch.utils._pytree import tree_leaves
 from retracker.checkpoint import clear_unfinished, write_atomically
 from retracker.checkpoint.migrations import monitored_the_same
 from retracker.heartbeat import note_progress
-from retracker.host import HUNG, MEGABYTE, free_space, signals
+from retracker.host import HUNG, MEGABYTE, free_space
+from retracker.training.loops import validation_scores
 from retracker.training.module import of_all_ranks
+from retracker.training.stopping import on_stop_signals
 
 log = logging.getLogger(__name__)
 STDERR = 2  # its file descriptor: sys.stderr may be replaced
-SIGNALS = signals("SIGTERM", "SIGUSR1")  # sent by clusters before they take the machine away
 
 
 class Preempted(Exception):
@@ -39,9 +40,10 @@ class Preempted(Exception):
 
 
 class Checkpoints(pl.Callback):
-    """Save the last ``keep`` states and the best by a validation metric; on SIGTERM or SIGUSR1 save and stop.
+    """Save the last ``keep`` states and the best by a validation metric; on a signal save and stop.
 
-    A signal is answered within two batches: a longer step is abandoned, and repeated when the run resumes.
+    SIGTERM, SIGUSR1 and Ctrl-C are answered within two batches. A longer step or a validation is abandoned,
+    and repeated when the run resumes.
     If a state cannot be saved, the earlier files stay and training goes on. It raises OSError after
     ``max_failures`` in a row, or if the last state of the run cannot be saved.
     """
@@ -60,23 +62,24 @@ class Checkpoints(pl.Callback):
         self.every_n_steps, self.keep, self.max_failures = every_n_steps, keep, max_failures
         self.best: float | None = None
         self.signalled = False  # this process got a signal
+        self.interrupted = False  # it was Ctrl-C
         self.stopped = False  # all processes stop because one of them did
         self.num_failures, self._failed_at = 0, -1  # failed saves in a row; the step of the last one
-        self._saved: tuple[int, float | None] | None = None  # step and best value in last.ckpt
-        self._handlers: dict[int, Any] = {}  # the signal handlers from before this run
+        self._saved: int | None = None  # the step in last.ckpt, unless a validation has outdated that file
+        self._handlers = ExitStack()  # restores the signal handlers from before this run
         self._warned_of_monitor = False
         self._poll: StopPoll  # made when training starts
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if trainer.is_global_zero and (left := clear_unfinished(self.directory)):
             log.info("removed unfinished files of a killed run: %s", ", ".join(map(str, left)))
-        if threading.current_thread() is threading.main_thread():  # no other gets signals
-            self._handlers = {number: signal.signal(number, self._on_signal) for number in SIGNALS}
+        self._handlers.enter_context(on_stop_signals(self._on_signal))
         # Lightning's own handlers start a collective at once, and may wait for the other ranks forever.
         trainer._signal_connector.register_signal_handlers = lambda: None
 
-    def _on_signal(self, number: int, frame: object) -> None:
+    def _on_signal(self, number: int) -> None:
         self.signalled = True
+        self.interrupted |= number == signal.SIGINT
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         first = trainer.strategy.broadcast(trainer.global_step)
@@ -86,6 +89,8 @@ class Checkpoints(pl.Callback):
                 f"{trainer.global_step}, rank 0 from step {first}; start again"
             )
         self._poll = StopPoll(trainer.accumulate_grad_batches, trainer.world_size)
+        is_saved = trainer.ckpt_path is not None and Path(trainer.ckpt_path) == self.last_path
+        self._saved = first if trainer.strategy.reduce_boolean_decision(is_saved) else None
 
     def on_before_optimizer_step(self, trainer, pl_module, optimizer) -> None:
         pl_module.wants_to_stop = self.signalled
@@ -102,7 +107,7 @@ class Checkpoints(pl.Callback):
         if self.stopped:
             log.warning("signal received at step %d: saving and stopping", trainer.global_step)
             self._save_last(trainer)  # at once: the process is killed before a validation would end
-            trainer.should_stop, trainer.limit_val_batches = True, 0
+            trainer.should_stop = True
         elif trainer.global_step % self.every_n_steps == 0:
             self._save_last(trainer)
 
@@ -111,8 +116,10 @@ class Checkpoints(pl.Callback):
             self._save_last(trainer)  # a validation takes long, and the run may end in it
 
     def on_validation_batch_end(self, trainer, pl_module, *args, **kwargs) -> None:
-        if trainer.sanity_checking:
-            return
+        self.end_validation_if_signalled(trainer)
+
+    def end_validation_if_signalled(self, trainer: pl.Trainer) -> None:
+        """Raise Preempted if any rank has got a signal. To be called on all ranks."""
         self.stopped = trainer.strategy.reduce_boolean_decision(self.signalled, all=False)
         if self.stopped:
             log.warning("signal received in the validation at step %d: stopping", trainer.global_step)
@@ -121,6 +128,7 @@ class Checkpoints(pl.Callback):
     def on_validation_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if trainer.sanity_checking:
             return
+        self._saved = None
         if self.monitor not in trainer.callback_metrics:
             measured = [name for name in sorted(trainer.callback_metrics) if name.startswith("val/")]
             if measured and trainer.is_global_zero and not self._warned_of_monitor:
@@ -138,14 +146,10 @@ class Checkpoints(pl.Callback):
         self._save_last(trainer, final=not self.stopped)
 
     def on_fit_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        self._restore_handlers()  # also where a resumed run had no step left
+        self._handlers.close()
 
     def on_exception(self, trainer, pl_module, exception) -> None:
-        self._restore_handlers()
-
-    def _restore_handlers(self) -> None:
-        while self._handlers:
-            signal.signal(*self._handlers.popitem())
+        self._handlers.close()
 
     def state_dict(self) -> dict:
         return {"best": self.best, "monitor": self.monitor}
@@ -155,9 +159,9 @@ class Checkpoints(pl.Callback):
         self.best = state["best"] if monitored_the_same(state, self.monitor) else None
 
     def _save_last(self, trainer: pl.Trainer, *, final: bool = False) -> None:
-        state = (trainer.global_step, self.best)
-        if state != self._saved and self._save(trainer, self.last_path, self.keep, final=final):
-            self._saved = state
+        step = trainer.global_step
+        if step != self._saved and self._save(trainer, self.last_path, self.keep, final=final):
+            self._saved = step
 
     def _save(self, trainer: pl.Trainer, path: Path, keep: int, *, final: bool = False) -> bool:
         """Write the state of the run atomically; returns whether it could be saved, the same on all ranks."""
@@ -343,11 +347,16 @@ class Watchdog(pl.Callback):
 
 
 class ProgressBar(pl.Callback):
-    """Show steps, loss and ``metrics`` (as train/PCK@1, val/AJ); without a terminal, log them as lines."""
+    """Show steps, loss and ``metrics`` (as train/PCK@1, val/AJ); without a terminal, log them as lines.
+
+    The scores of a validation are always shown with the step whose weights they belong to.
+    """
 
     def __init__(self, metrics: Sequence[str], every_n_steps: int, title: str | None = None) -> None:
         self.title = title  # None: that of the network's training
-        self.metrics, self.every_n_steps = ("train/loss", *metrics), every_n_steps
+        self.of_validation = [name for name in metrics if name.startswith("val/")]
+        self.of_training = ["train/loss", *(name for name in metrics if name not in self.of_validation)]
+        self.every_n_steps = every_n_steps
         self._progress: progress.Progress | None = None
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
@@ -378,11 +387,22 @@ class ProgressBar(pl.Callback):
         step = trainer.global_step
         if self._progress is not None:
             # To read a number the host waits for the GPU: only when it is logged anyway.
-            text = None if step % trainer.log_every_n_steps else self._text(trainer)
+            text = None if step % trainer.log_every_n_steps else self._text(trainer, self.of_training)
             self._progress.update(self._progress.task_ids[0], completed=step, description=text)
-        elif trainer.is_global_zero and (step % self.every_n_steps == 0 or step == trainer.max_steps):
-            whose = "" if self.title is None else f"{self.title}, "
-            log.info("%sstep %d/%d  %s", whose, step, trainer.max_steps, self._text(trainer))
+        elif step % self.every_n_steps == 0 or step == trainer.max_steps:
+            self._report(trainer, self._text(trainer, self.of_training))
+
+    def on_validation_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        if text := self._text(trainer, self.of_validation):
+            self._report(trainer, text)
+
+    def _report(self, trainer: pl.Trainer, text: str) -> None:
+        whose = "" if self.title is None else f"{self.title}, "
+        line = f"{whose}step {trainer.global_step}/{trainer.max_steps}  {text}"
+        if self._progress is not None:
+            self._progress.console.out(line, highlight=False)  # above the bar
+        elif trainer.is_global_zero:
+            log.info("%s", line)
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if self._progress is not None:
@@ -392,9 +412,9 @@ class ProgressBar(pl.Callback):
     def on_exception(self, trainer, pl_module, exception) -> None:
         self.on_train_end(trainer, pl_module)
 
-    def _text(self, trainer) -> str:
+    def _text(self, trainer: pl.Trainer, names: Sequence[str]) -> str:
         values = trainer.callback_metrics
-        shown = [(name.removeprefix("train/").replace("/", " "), values.get(name)) for name in self.metrics]
+        shown = [(name.removeprefix("train/").replace("/", " "), values.get(name)) for name in names]
         return "  ".join(f"{name} {value:.3f}" for name, value in shown if value is not None)
 
 
@@ -402,16 +422,10 @@ class FirstValidation(pl.Callback):
     """Log the scores of Lightning's sanity check at step 0: those of the weights that a run starts from."""
 
     def on_validation_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        if not trainer.sanity_checking:
-            return
-        scores = {name: float(x) for name, x in trainer.callback_metrics.items() if name.startswith("val/")}
-        for logger in trainer.loggers:
-            logger.log_metrics(scores, step=0)
-        shown = [
-            f"{name.replace('/', ' ')} {scores[name]:.3f}" for name in sorted(scores) if name.endswith("AJ")
-        ]
-        if trainer.is_global_zero and shown:
-            log.info("step 0/%d  %s", trainer.max_steps, "  ".join(shown))
+        if trainer.sanity_checking:
+            for logger in trainer.loggers:
+                logger.log_metrics(validation_scores(trainer), step=0)
+                logger.save()
 
 
 class PatientLogger(TensorBoardLogger):

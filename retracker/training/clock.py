@@ -7,6 +7,7 @@ from time import monotonic
 import pytorch_lightning as pl
 
 from retracker.training.callbacks import Checkpoints
+from retracker.training.loops import step_loop
 
 
 class ByTheClock(pl.Callback):
@@ -49,8 +50,9 @@ class ByTheClock(pl.Callback):
 
 
 def has_ended(trainer: pl.Trainer) -> bool:
-    """Whether a run has had all its steps, or has reached another limit of its own."""
-    return trainer.global_step >= trainer.max_steps or is_cut_short(trainer)
+    """Whether a run has had all its steps and their validation, or has reached another limit of its own."""
+    has_all_steps = trainer.global_step >= trainer.max_steps
+    return (has_all_steps and not step_loop(trainer).is_unvalidated) or is_cut_short(trainer)
 
 
 def is_cut_short(trainer: pl.Trainer) -> bool:

@@ -380,13 +380,9 @@ def keep_global_batch(trainer: pl.Trainer, clips: int | None, batch_size: int) -
 def adapt_progress(checkpoint: dict, now: StepSize) -> None:
     """Convert a checkpoint's count of batches to another step size."""
     before = StepSize(**checkpoint["step_size"]) if "step_size" in checkpoint else now
-    loop = checkpoint["loops"]["fit_loop"]
-    progress = loop["epoch_loop.batch_progress"]
+    progress = checkpoint["loops"]["fit_loop"]["epoch_loop.batch_progress"]
     # A validation or a signal may save between the batches of a step, whose gradients are lost: repeat it.
     rest = progress["current"]["ready"] % before.accumulate
-    if rest and progress["current"]["completed"] < progress["current"]["ready"]:
-        # Lightning will take this for the end of the previous step, and count that step for the logs again.
-        loop["epoch_loop.state_dict"]["_batches_that_stepped"] -= 1
     for counts in (progress["current"], progress["total"]):
         done, closing = counts["ready"] - rest, counts["ready"] - counts["completed"]
         if before.accumulate != now.accumulate:

@@ -16,6 +16,7 @@ from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import to_dict
 from retracker.overrides import OF_THE_NETWORK, dotted, is_within
 from retracker.training.fine_tuning import not_skipped
+from retracker.training.identity import check_own_run
 from retracker.training.module import NetModule
 from retracker.training.optimiser_state import can_continue
 from retracker.training.resume import BEGIN_ANEW
@@ -34,6 +35,7 @@ OPTIMISATION = "module.optimisation"
 def check_start(cfg: DictConfig, module: NetModule, resume: str | None, stated: Collection[str]) -> None:
     """Raise ValueError for a setting that would have no effect. ``stated``: the keys of the command line."""
     if resume is not None:
+        check_own_run(cfg, Path(resume), stated)
         check_resumed(to_dict(cfg), module, Path(resume), stated)
     elif cfg.ckpt is not None:
         check_network(to_dict(cfg), module.net_config, stated, str(cfg.ckpt))

@@ -61,7 +61,7 @@ class RealVideoValidation(pl.Callback):
     They score ``retracker.track`` with the averaged weights. Its other stages follow easy points even with a
     random network, so ``val/davis_network_<name>`` and ``val/labelled_network_<name>`` score the network
     alone, and all curves begin before the first step. The clips are read at once, so that a faulty file is
-    named before the training.
+    named before the training. All of them are scored, whatever ``limit_val_batches`` leaves of ``data.val``.
     """
 
     def __init__(
@@ -108,8 +108,12 @@ class RealVideoValidation(pl.Callback):
         for name, clips in self.clips.items():
             for prefix, net in ((f"val/{name}_", tracker), (f"val/{name}_network_", network)):
                 scores = score_on_all_ranks(trainer, len(clips), partial(score_clip, trainer, net, clips))
-                if all(scores.values()):  # a mean of some of the videos would be a step in the curve
-                    log_means(pl_module, prefix, scores)
+                for (
+                    callback
+                ) in trainer.callbacks:  # a mean of some of the videos would be a step in the curve
+                    if isinstance(callback, Checkpoints):
+                        callback.end_validation_if_signalled(trainer)
+                log_means(pl_module, prefix, scores)
 
 
 def score_clip(trainer: pl.Trainer, net: ReTracker, clips: Sequence[VideoSample], index: int) -> Scores:

@@ -3,17 +3,15 @@
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import datetime
 from pathlib import Path
 
 from omegaconf import DictConfig
 from pytorch_lightning.utilities import rank_zero_only
 
-from retracker.checkpoint import PREFIX, resolve, same_net
+from retracker.checkpoint import PREFIX, resolve
 from retracker.checkpoint.building import build_outline
-from retracker.checkpoint.comparing import differences
-from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_of, survey, verify_once
-from retracker.checkpoint.pretrained import check_fit, enumerate_names, read_torch
+from retracker.checkpoint.files import LAST, is_truncated, steps_of, survey, verify_once
+from retracker.checkpoint.pretrained import check_fit, read_torch
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
 from retracker.media.files import entries, exists
@@ -100,45 +98,6 @@ def check_empty(directory: Path) -> None:
             f"{directory}: holds {', '.join(kept)} of another run: use resume=auto to continue it, or "
             "another folder: paths.output_dir=<folder> or RETRACKER_DATE=<name>"
         )
-
-
-def run_to_resume(cfg: DictConfig) -> Path | None:
-    """The directory of the newest earlier run of this name and net; None if the user chose a directory.
-
-    Raises ValueError if the newest run has only damaged checkpoints: an older one is not what was meant.
-    """
-    output = Path(cfg.paths.output_dir)
-    if output.name != cfg.paths.date:
-        return None
-    model = to_dict(cfg.model)
-    with read_errors_explained():
-        runs = [run for run in entries(output.parent) if entries(run / "checkpoints", "*.ckpt*")]
-        for run in sorted(runs, key=last_active, reverse=True):
-            found = newest_valid(run / "checkpoints")
-            if found is None:
-                raise ValueError(
-                    f"resume=auto: no checkpoint of {run}, the newest run of this name, can be loaded; to "
-                    f"resume from another one use resume=<path>, else resume=null, or move {run} away"
-                )
-            kept = read_torch(found, mmap=True)
-            stored = kept.get("net_config", {}) if isinstance(kept, Mapping) else {}
-            config = config_to_train(model, stored)
-            if same_net(config, stored):
-                return run
-            changed = enumerate_names(map(str, differences(config, stored)))
-            log.warning("resume=auto: passed over %s, since the model differs from it in %s", run, changed)
-    return None
-
-
-def last_active(run: Path) -> float:
-    """When a run last wrote its record, in s since 1970; without one, the time of its newest checkpoint.
-
-    The record is preferred because copying changes the times of files.
-    """
-    if record := read_record(run):
-        start = record["starts"][-1]
-        return datetime.fromisoformat(start["ended"] or start["started"]).timestamp()
-    return max(path.stat().st_mtime for path in (run / "checkpoints").glob("*.ckpt*"))
 
 
 def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] = ()) -> None:

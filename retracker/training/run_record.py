@@ -46,10 +46,8 @@ class RunRecord(pl.Callback):
         self.directory, self.config = Path(directory), config
         self._record: dict | None = None  # on rank 0, while it trains
         self._in_a_row, self._written = 0, 0.0
-        self._has_started = False
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        self._has_started = True
         hosts = of_all_ranks(socket.gethostname(), trainer.world_size)
         self._in_a_row = pl_module.guard.in_a_row
         if trainer.is_global_zero:
@@ -69,12 +67,6 @@ class RunRecord(pl.Callback):
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         self._end(trainer, "finished" if has_ended(trainer) else "stopped: before its last step")
-
-    def on_fit_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        """Record the end of a resumed run whose time is already over, for which Lightning skips the hooks."""
-        if trainer.should_stop and not self._has_started:
-            self.on_train_start(trainer, pl_module)
-            self.on_train_end(trainer, pl_module)
 
     def on_exception(self, trainer, pl_module, exception) -> None:
         how = f"failed: {type(exception).__name__}: {' '.join(str(exception).split())}"

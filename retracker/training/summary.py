@@ -6,12 +6,13 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from math import inf
+from itertools import takewhile
 from pathlib import Path
 from statistics import median_high
+from typing import NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, select_autoescape
-from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+from tensorboard.backend.event_processing.event_file_loader import LegacyEventFileLoader
 
 from retracker.configuration import quoted
 from retracker.targets import with_current_targets
@@ -102,6 +103,7 @@ def template_variables(directory: Path) -> dict[str, object]:
             if name in KEY_SCORES
         },
         "charts": list(draw_charts(curves, [start["first_step"] for start in record["starts"][1:]])),
+        "latest": name_of_latest(record, curves),
         "scores": [(name, f"{last:.4g}", f"{best:.4g}", f"{step:,}") for name, last, best, step in scores],
         "stages": stage_table(directory),
         "checkpoints": [
@@ -176,6 +178,12 @@ def score_rows(curves: Curves) -> Iterator[tuple[str, float, float, int]]:
             yield short, curve[-1][1], best, best_step
 
 
+def name_of_latest(record: Mapping, curves: Curves) -> str:
+    """The heading of the latest scores, which names their step unless they are of the last weights."""
+    step = max((curve[-1][0] for name, curve in curves.items() if name.startswith("val/")), default=None)
+    return "final" if step in (None, record["steps"]) else f"last, step {step:,}"
+
+
 def stage_table(directory: Path) -> dict[str, object] | None:
     """What the tracker's stages were judged on, and a row for each; None until they are judged."""
     if not (directory / VERDICTS).exists():
@@ -237,7 +245,7 @@ def next_commands(record: Mapping, directory: Path, checkpoints: Sequence[Path])
     options = shlex.split(record["starts"][-1]["command"])[1:]
     given = [word for word in options if not word.startswith(("resume=", "paths.output_dir="))]
     commands = []
-    if has_steps_left(record) or lacks_tracker(record, directory):
+    if record["starts"][-1]["exit"] != "finished" or lacks_tracker(record, directory):
         again = shlex.join([*given, "resume=auto", f"paths.output_dir={quoted(directory)}"])
         commands.append(("Go on", f"python -m retracker.train {again}"))
     best = [path for path in checkpoints if path.name == "best.ckpt"] or checkpoints[-1:]
@@ -261,37 +269,68 @@ def read_record(directory: Path) -> dict | None:
 
 
 def read_history(directory: Path) -> dict[str, Curve]:
-    """Every logged scalar of the network by name, from TensorBoard's files or else Lightning's csv.
+    """Every logged scalar of the network by name, from TensorBoard's files or else the table of a logger.
 
     Where a restart repeats steps, its values replace the earlier ones.
     """
-    found: dict[str, Curve] = {}
+    found: dict[str, dict[int, float]] = {}
     for start in read_starts(directory):
-        if any(OF_PART.fullmatch(name) for name in start):
+        if not start or any(OF_PART.fullmatch(point.name) for point in start):
             continue
-        first = min((step for curve in start.values() for step, _ in curve), default=inf)
-        found = {name: [point for point in curve if point[0] < first] for name, curve in found.items()}
-        for name, curve in start.items():
-            found.setdefault(name, []).extend(curve)
-    return {name: curve for name, curve in sorted(found.items()) if curve}
+        points = counted_from_one(start) if any(point.name == "epoch" for point in start) else start
+        first = min(point.step for point in points)  # it may have only the validation that was cut off
+        found = {name: {s: x for s, x in curve.items() if s <= first} for name, curve in found.items()}
+        for name, step, value in points:
+            found.setdefault(name, {})[step] = value
+    return {name: sorted(curve.items()) for name, curve in sorted(found.items()) if curve}
 
 
-def read_starts(directory: Path) -> Iterator[Mapping[str, Curve]]:
-    """The scalars of each start, in the order of time. Lightning counts steps from 0."""
+class Point(NamedTuple):
+    """A logged scalar."""
+
+    name: str
+    step: int
+    value: float
+
+
+def counted_from_one(points: Sequence[Point]) -> list[Point]:
+    """Convert what 0.8.0 or earlier has logged, with Lightning's curve ``epoch``, and its first step as 0.
+
+    The validation of the starting weights came before all else, and is at step 0 already.
+    """
+    at_start = list(takewhile(lambda point: point.step == 0 and point.name.startswith("val/"), points))
+    later = (point for point in points[len(at_start) :] if point.name != "epoch")
+    return [*at_start, *(point._replace(step=point.step + 1) for point in later)]
+
+
+def read_starts(directory: Path) -> Iterator[list[Point]]:
+    """The scalars of each start, in the order of time."""
     # Names begin with the time in seconds and end in a counter, in which 9 comes before 10.
     files = directory.rglob("events.out.tfevents.*")
     events = sorted(files, key=lambda file: [part.zfill(12) for part in file.name.split(".")])
-    everything, one = 0, 1  # of a kind, to be kept in memory
-    kept = dict.fromkeys(("tensors", "images", "histograms", "compressedHistograms", "audio"), one)
     for file in events:
-        accumulator = EventAccumulator(str(file), size_guidance=kept | {"scalars": everything}).Reload()
-        tags = accumulator.Tags()["scalars"]
-        yield {tag: [(event.step + 1, event.value) for event in accumulator.Scalars(tag)] for tag in tags}
+        yield [
+            Point(value.tag, event.step, value.simple_value)
+            for event in LegacyEventFileLoader(str(file)).Load()
+            for value in event.summary.value
+            if value.HasField("simple_value")
+        ]
     for file in [] if events else sorted(directory.rglob("metrics.csv")):
-        found: dict[str, Curve] = {}
-        with file.open(newline="", encoding="utf-8") as lines:
-            for row in csv.DictReader(lines):
-                for name, value in row.items():
-                    if name not in ("step", "epoch") and value:
-                        found.setdefault(name, []).append((int(row["step"]) + 1, float(value)))
-        yield found
+        yield from starts_in_table(file)
+
+
+def starts_in_table(file: Path) -> Iterator[list[Point]]:
+    """Another start begins where the steps go back, and where the rows of 0.8.0 or earlier end."""
+    points: list[Point] = []
+    had_epoch = False
+    with file.open(newline="", encoding="utf-8") as lines:
+        for row in csv.DictReader(lines):
+            if not (step := row.pop("step")):  # the row was cut off
+                continue
+            has_epoch = bool(row.get("epoch"))
+            if points and (int(step) < points[-1].step or has_epoch < had_epoch):
+                yield points
+                points = []
+            points += [Point(name, int(step), float(value)) for name, value in row.items() if value]
+            had_epoch = has_epoch
+    yield points

@@ -42,7 +42,7 @@ class PipelineValidation(pl.Callback):
             scores = tapvid_scores(tracks.map(lambda x: x[None]), stack([clip]))
             return {name: float(value) for name, value in scores.items()}
 
-        log_means(pl_module, "val/pipeline_", score_on_all_ranks(trainer, len(self.clips), score))
+        log_means(pl_module, "val/pipeline_", score_within_limit(trainer, len(self.clips), score))
 
 
 def net_as_shipped(module: NetModule) -> ReTracker:
@@ -67,7 +67,7 @@ class HeldOutLabels(pl.Callback):
             found = pck_scores(pl_module.predict(batch.video, batch.queries), batch)
             return {name: float(value) for name, value in found.items()}
 
-        log_means(pl_module, "val/films_", score_on_all_ranks(trainer, len(self.clips), score))
+        log_means(pl_module, "val/films_", score_within_limit(trainer, len(self.clips), score))
 
 
 class PoseValidation(pl.Callback):
@@ -79,14 +79,19 @@ class PoseValidation(pl.Callback):
     def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
         averaged = {f"net.{name}": weight for name, weight in pl_module.average.weights.items()}
         scoring = Scoring(pl_module.net, self.scorer.score)
-        scores = score_on_all_ranks(trainer, len(self.scorer), partial(functional_call, scoring, averaged))
+        scores = score_within_limit(trainer, len(self.scorer), partial(functional_call, scoring, averaged))
         pl_module.log_dict({f"val/pose_{name}": x for name, x in self.scorer.summarise(scores).items()})
 
 
-def score_on_all_ranks(trainer: pl.Trainer, total: int, score: Callable[[int], Scores]) -> dict[int, Scores]:
-    """Share ``total`` items among the ranks, up to ``limit_val_batches``; returns all scores, by index."""
+def score_within_limit(trainer: pl.Trainer, total: int, score: Callable[[int], Scores]) -> dict[int, Scores]:
+    """Score as many of ``total`` items as ``limit_val_batches`` allows."""
     limit = trainer.limit_val_batches
     num = min(limit, total) if isinstance(limit, int) else max(1, round(limit * total))
+    return score_on_all_ranks(trainer, num, score)
+
+
+def score_on_all_ranks(trainer: pl.Trainer, num: int, score: Callable[[int], Scores]) -> dict[int, Scores]:
+    """Share ``num`` items among the ranks; returns all scores, by index."""
     own = [(index, score(index)) for index in range(trainer.global_rank, num, trainer.world_size)]
     return dict(sorted(item for part in of_all_ranks(own, trainer.world_size) for item in part))
 

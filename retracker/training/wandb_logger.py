@@ -9,7 +9,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-import yaml
 from jaxtyping import UInt8
 from pytorch_lightning.loggers.logger import rank_zero_experiment
 from pytorch_lightning.utilities import rank_zero_only
@@ -18,6 +17,7 @@ from torch import Tensor
 from retracker.host import Outage
 from retracker.media.files import write_text
 from retracker.training.callbacks import PatientLogger
+from retracker.training.identity import read_config
 
 RUN_ID = "wandb_id.txt"  # in a run's directory: all its starts and parts log to one run of W&B
 
@@ -45,6 +45,7 @@ class WandbLogger(PatientLogger):
             raise ValueError("logger=wandb needs the package wandb: pip install wandb")
         super().__init__(save_dir, name="tensorboard", version=version, prefix=prefix)
         self.options = {"project": project, "entity": entity, "name": name, "mode": mode, **options}
+        self.config: Mapping | None = None  # of this start; None: that with which the run began
         self._wandb = importlib.import_module("wandb")
         self._run: Any = None
         self._curves: set[str] = set()
@@ -102,8 +103,7 @@ class WandbLogger(PatientLogger):
                 f"logger=wandb: {str(error).rstrip('.')}; without a login or a network, "
                 "add logger.mode=offline"
             ) from None
-        if (directory / "config.yaml").exists():
-            config = yaml.safe_load((directory / "config.yaml").read_text("utf-8"))
+        if config := self.config or read_config(directory):
             run.config.update(config, allow_val_change=True)
         return run
 

@@ -237,3 +237,14 @@ def test_mistakes_in_the_words_of_an_elastic_run_are_one_line(words, message):
     done = bash("scripts/train_elastic.sh", *words, env=environ)
     [line] = done.stderr.splitlines()
     assert done.returncode == 2 and line.startswith(f"error: {message}")
+
+
+@pytest.mark.parametrize(
+    ("words", "searches"),
+    [("tracking", False), ("tracking resume=auto", True), ("--id mine tracking resume=auto", False)],
+)
+def test_an_elastic_run_without_a_name_looks_for_its_run_if_the_user_asks(words, searches, tmp_path):
+    python = fake_python(tmp_path, 'echo "search: ${RETRACKER_MAY_SEARCH:-}"')
+    environ = {"PATH": os.environ["PATH"], "PYTHON": str(python), "NUM_GPUS": "1"}
+    done = bash("scripts/train_elastic.sh", *words.split(), env=environ | {"RETRACKER_SKIP_CHECKS": "1"})
+    assert done.returncode == 0 and ("search: 1" in done.stdout) == searches

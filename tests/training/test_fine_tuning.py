@@ -137,7 +137,7 @@ def mean_jaccard(net, clips):
 
 def test_the_pipeline_is_validated_as_users_would_load_it(validated, clips):
     folder, _ = validated
-    logged = list(scalars(folder)["val/pipeline_AJ"].values())
+    _, *logged = scalars(folder)["val/pipeline_AJ"].values()  # the first is of the starting weights
     assert logged[0] != logged[1]
     assert logged[1] == pytest.approx(mean_jaccard(load(saved(folder)), clips), abs=1e-6)
     assert max(logged) == pytest.approx(mean_jaccard(load(saved(folder, "best")), clips), abs=1e-6)

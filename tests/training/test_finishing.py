@@ -102,7 +102,7 @@ def test_the_spotter_is_that_of_tiny(whole):
 def test_the_verifier_has_curves_from_step_0_on(whole):
     curves = EventAccumulator(str(whole / "tensorboard/verifier")).Reload()
     assert len(curves.Scalars("verifier-train/loss")) == 2
-    assert [event.step for event in curves.Scalars("verifier-val/loss")] == [0, 1]
+    assert [event.step for event in curves.Scalars("verifier-val/loss")] == [0, 2]
 
 
 @pytest.mark.parametrize("override", ["finish=false", "trainer.max_steps=1"])

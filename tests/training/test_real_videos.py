@@ -1,6 +1,8 @@
 """A run watches the real videos that it finds, and they decide nothing."""
 
+import signal
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import fsspec
 import pytest
@@ -15,6 +17,7 @@ from retracker.data.storage import Storage
 from retracker.training import real_videos
 from retracker.training.callbacks import Checkpoints
 from retracker.training.real_videos import LabelledVideos
+from retracker.training.summary import read_history, score_rows
 
 SHORT = ("total_steps=2", "model.image_size=64", "callbacks.real_videos.num_frames=2")
 
@@ -42,7 +45,7 @@ def test_a_validation_logs_the_scores_of_davis_and_of_the_labelled_videos(watche
 @pytest.mark.parametrize("curve", ["davis_AJ", "davis_network_AJ", "labelled_AJ", "labelled_network_AJ"])
 def test_a_curve_begins_before_the_first_step(watched, curve):
     folder, _ = watched
-    assert list(scalars(folder)[f"val/{curve}"]) == [0, 1]
+    assert list(scalars(folder)[f"val/{curve}"]) == [0, 2]
 
 
 def test_the_curve_of_the_network_is_its_score_without_the_other_stages(watched, data_root):
@@ -50,7 +53,25 @@ def test_the_curve_of_the_network_is_its_score_without_the_other_stages(watched,
     net = retracker.load(folder / "checkpoints/last.ckpt")
     net.tracking = net.tracking.override({"patches.enabled": False, "turning.enabled": False})
     scores = real_videos.score_clip(trainer, net, callback_of(data_root).clips["davis"], 0)
-    assert scalars(folder)["val/davis_network_EPE"][1] == pytest.approx(scores["EPE"])
+    assert scalars(folder)["val/davis_network_EPE"][2] == pytest.approx(scores["EPE"])
+
+
+def test_a_limit_of_the_validation_clips_leaves_all_real_videos(watched, data_root, tmp_path):
+    run(tmp_path, *SHORT, f"data_root={data_root}", "trainer.limit_val_batches=1")
+    assert scalars(tmp_path)["val/labelled_EPE"] == scalars(watched[0])["val/labelled_EPE"]
+
+
+def test_a_signal_among_the_videos_leaves_no_score_until_the_run_is_resumed(watched, data_root, tmp_path):
+    def track_and_signal(*arguments):
+        calls.append(signal.raise_signal(signal.SIGTERM) if len(calls) == 8 else None)  # step 0 takes six
+        return retracker.track(*arguments)
+
+    calls, words = [], (*SHORT, f"data_root={data_root}", "resume=auto")
+    with patch.object(real_videos, "track", track_and_signal):
+        run(tmp_path, *words)
+    assert [step for step, _ in read_history(tmp_path)["val/AJ"]] == [0]
+    run(tmp_path, *words)
+    assert list(score_rows(read_history(tmp_path))) == list(score_rows(read_history(watched[0])))
 
 
 def test_watching_changes_no_weight(watched, tmp_path):

@@ -11,7 +11,8 @@ from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, run, saved
 
 from retracker.checkpoint import fitted, load, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
-from retracker.train import build_module, checkpoint_to_resume, run_to_resume
+from retracker.train import build_module, checkpoint_to_resume
+from retracker.training.identity import run_to_resume
 from retracker.training.module import trainable
 from retracker.training.resume import NEEDED
 

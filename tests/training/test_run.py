@@ -75,7 +75,7 @@ def broken(tmp_path_factory):
     signalled = hooks(on_validation_batch_start=lambda _: send(signal.SIGTERM)())
     with patch.dict(os.environ), redirect_stdout(StringIO()) as said:
         with pytest.raises(SystemExit, match=f"^{STOPPED}$"):
-            run(folder, "resume=auto", callback=signalled, command=main)
+            run(folder, "resume=auto", "trainer.val_check_interval=2", callback=signalled, command=main)
     assert "trained 2 steps (stopped early; resume=auto" in said.getvalue()
     assert steps_saved(folder) == {"last": 2, "last.1": 1}  # and no best one
     often = ("callbacks.checkpoints.every_n_steps=3", "resume=auto", NO_VALIDATION)
@@ -102,7 +102,7 @@ def test_it_leaves_checkpoints_curves_and_pictures(whole):
     expected = {"train/loss", "train/PCK@1", "train/coarse", "lr", "norm/gradient", "norm/parameters"}
     expected |= {f"val/{name}" for name in ("AJ", "OA", "delta_avg", "EPE", "PCK@3", "loss")}
     expected |= {f"norm_of/{part}/{of}" for part in PARTS for of in ("gradient", "parameters")}
-    assert expected <= found.keys() and list(found["train/loss"]) == [0, 1, 2, 3]
+    assert expected <= found.keys() and list(found["train/loss"]) == [1, 2, 3, 4]
     assert {"tracks/0", "coarse/0/point0"} <= set(images) and (folder / "config.yaml").is_file()
 
 
@@ -199,7 +199,7 @@ def test_files_that_cannot_be_written_cost_no_step_and_harm_no_other(whole, full
     assert_same(weights(trainer), weights(whole.trainer))
     found = scalars(tmp_path)
     for name in ("train/EPE", "train/loss", "norm/parameters", "lr"):  # of the logged steps alone
-        assert found[name] == {step: whole.logged[name][step] for step in (1, 3)}
+        assert found[name] == {step: whole.logged[name][step] for step in (2, 4)}
 
 
 def test_a_disk_that_stays_full_stops_the_run_with_the_reason(full_disk, tmp_path):
@@ -223,7 +223,7 @@ def test_curves_that_cannot_be_written_end_no_run_and_go_on_later(tmp_path, monk
         logger.log_metrics({"x": 2.0}, step)
         logger.experiment.flush()
     logger.finalize("success")
-    assert read_history(tmp_path)["x"][-1] == (2002, 2.0)
+    assert read_history(tmp_path)["x"][-1] == (2001, 2.0)
 
 
 # Processes that are killed, hang, run out of memory, or compute NaN.

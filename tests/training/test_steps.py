@@ -116,10 +116,10 @@ def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeat
     # A validation after the third batch saves within the second step, which is then repeated.
     validated = ("trainer.limit_val_batches=1", "trainer.val_check_interval=3", "trainer.max_steps=2")
     run(tmp_path / "short", *two, *validated)
-    best, again = f"resume={saved(tmp_path / 'short', 'best')}", tmp_path / "again"
+    within, again = f"resume={saved(tmp_path / 'short', 'last.2')}", tmp_path / "again"
     # The signal comes in the middle of that step, which is finished first, and no validation follows.
     before, later = signal.getsignal(signal.SIGUSR1), ("trainer.limit_val_batches=1", "data.num_workers=1")
-    stopped = run(again, *two, *later, best, callback=signalled)
+    stopped = run(again, *two, *later, within, "trainer.val_check_interval=4", callback=signalled)
     assert stopped.global_step == 2 and signalled.validated == []
     assert training_exit_code(stopped) == STOPPED == 75 and signal.getsignal(signal.SIGUSR1) == before
     next(each for each in stopped.callbacks if isinstance(each, Checkpoints)).num_failures = 1
@@ -158,13 +158,14 @@ def long_steps(tmp_path_factory):
 def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path):
     four = ("global_batch=4", "total_steps=3", "trainer.limit_val_batches=1")
     four += ("trainer.val_check_interval=2",)
+    all_saved = (SAVE_OFTEN, "callbacks.checkpoints.keep=4")  # the last step before and after its validation
     whole, after = Trace(), Trace()
-    unbroken = weights(run(tmp_path / "whole", *four, SAVE_OFTEN, "data.batch_size=2", callback=whole))
-    first = f"resume={saved(tmp_path / 'whole', 'last.2')}"
+    unbroken = weights(run(tmp_path / "whole", *four, *all_saved, "data.batch_size=2", callback=whole))
+    first = f"resume={saved(tmp_path / 'whole', 'last.3')}"
     resumed = run(tmp_path / "other", *four, NO_SAVING, "data.batch_size=1", first, callback=after)
     assert resumed.accumulate_grad_batches == 4 and resumed.global_step == 3
     assert [clip for batch in after.names for clip in batch] == [c for b in whole.names[2:] for c in b]
-    assert len(after.names) == 8 and after.validated == whole.validated == [2]
+    assert len(after.names) == 8 and after.validated == whole.validated == [2, 3]
     # Rounding differs with the number of clips in a batch; one step of Adam is 5e-4.
     torch.testing.assert_close(weights(resumed), unbroken, rtol=0, atol=2e-4)
 

@@ -17,6 +17,7 @@ from torch.utils.tensorboard.writer import SummaryWriter
 from training_runs import SMALL
 
 from retracker.configuration import compose_config
+from retracker.training.csv_logger import CSVLogger
 from retracker.training.run_record import changes
 from retracker.training.summary import read_history, read_record
 
@@ -53,7 +54,7 @@ def test_steps_that_a_restart_repeats_replace_the_earlier_ones(tmp_path):
     for file, counter in ((first, 9), (second, 10)):  # opened within one second
         file.rename(file.with_name(f"events.out.tfevents.1700000000.host.7.{counter}"))
     SummaryWriter(str(tmp_path / "tensorboard/c")).close()  # a start that logged nothing replaces nothing
-    expected = [(step, 1.0) for step in range(1, 5)] + [(step, 2.0) for step in range(5, 9)]
+    expected = [(step, 1.0) for step in range(4)] + [(step, 2.0) for step in range(4, 8)]
     assert read_history(tmp_path) == {"train/loss": expected}
 
 
@@ -80,9 +81,28 @@ def test_a_csv_is_read_where_there_is_no_tensorboard(tmp_path):
     assert read_history(tmp_path) == {"train/loss": [(1, 1.5)], "val/AJ": [(2, 0.25)]}
 
 
+def test_curves_of_earlier_releases_are_counted_from_one_but_for_the_starting_weights(tmp_path):
+    with SummaryWriter(str(tmp_path / "events")) as writer:
+        for name, step, value in [
+            ("val/AJ", 0, 0.5),
+            ("train/loss", 0, 2),
+            ("epoch", 0, 0),
+            ("val/AJ", 1, 1),
+        ]:
+            writer.add_scalar(name, value, step)
+    rows = "epoch,step,train/loss,val/AJ\n,0,,0.5\n0,0,2,\n0,1,,0.25\n"
+    (tmp_path / "table").mkdir()
+    (tmp_path / "table/metrics.csv").write_text(f"{rows}0,2,1.")  # it was killed in this row
+    logger = CSVLogger(tmp_path, name="table", version="")
+    logger.log_metrics({"val/AJ": 1.0}, step=2)
+    logger.save()
+    expected = {"train/loss": [(1, 2.0)], "val/AJ": [(0, 0.5), (2, 1.0)]}
+    assert read_history(tmp_path / "events") == read_history(tmp_path / "table") == expected
+
+
 def test_endurance_says_how_much_memory_grew(tmp_path, capsys):
     with SummaryWriter(str(tmp_path)) as writer:
-        for step in range(49, 2000, 50):
+        for step in range(50, 2001, 50):
             settled = 1000.0 if step < 400 else 1100.0
             writer.add_scalar("memory/process_mb", settled + 0.1 * step, step)
             writer.add_scalar("memory/workers_mb", 500.0, step)

@@ -32,6 +32,7 @@ def offline(folder):
         try:
             yield
         finally:
+            wandb.finish()  # else a later test of a stop would find this run
             wandb.teardown()
 
 
@@ -46,7 +47,7 @@ def logged(tmp_path_factory):
     with offline(folder), watched("log") as log:
         run(folder, *OFFLINE, "trainer.max_steps=1", "callbacks.pictures.num_clips=1")
         wandb.finish()
-        run(folder, *OFFLINE, "trainer.max_steps=2", NO_VALIDATION, "resume=auto", "seed=7")
+        run(folder, *OFFLINE, "trainer.max_steps=2", NO_VALIDATION, "resume=auto", "module.ema_decay=0.5")
         cfg = compose_config("train", [*SMALL, *OFFLINE, f"paths.output_dir={folder}"])
         fitting_of(cfg, folder, print).make_logger("verifier").log_metrics({"val/loss": 0.5}, step=0)
         config = dict(wandb.run.config)
@@ -54,7 +55,7 @@ def logged(tmp_path_factory):
 
 
 def test_it_gets_the_curves_of_the_summary(logged):
-    curve = {row["step"] + 1: row["train/loss"] for row in logged.rows if "train/loss" in row}
+    curve = {row["step"]: row["train/loss"] for row in logged.rows if "train/loss" in row}
     assert list(curve) == [1, 2]
     assert curve == pytest.approx(dict(read_history(logged.folder)["train/loss"]))
 
@@ -68,7 +69,7 @@ def test_all_starts_are_one_run(logged):
 
 
 def test_it_has_the_latest_configuration(logged):
-    assert logged.config["seed"] == 7
+    assert logged.config["module"]["ema_decay"] == 0.5
 
 
 def test_a_part_counts_its_own_steps(logged):

@@ -17,9 +17,9 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LambdaLR
 
 from retracker.checkpoint import PREFIX, newest_valid, read_torch
-from retracker.checkpoint.files import steps_of
 from retracker.devices import net_device
 from retracker.training.callbacks import Checkpoints, Preempted, ProgressBar
+from retracker.training.loops import with_own_loops
 from retracker.training.module import NetModule, NonFiniteGuard
 from retracker.training.optimisation import Optimisation, check_keywords
 
@@ -70,8 +70,6 @@ def train_layers(objective: Objective, training: Training, folder: Path, logger:
     first_weights = {name: x.clone() for name, x in layers.state_dict().items()}
     first_scores = module.scores()
     resume = newest_valid(folder)
-    if resume and checkpoints.best_path.exists() and steps_of(checkpoints.best_path) == steps_of(resume):
-        resume = checkpoints.best_path  # last.ckpt was saved before this validation, and lacks its result
     if resume is None and trainer.logger is not None:
         trainer.logger.log_metrics(first_scores, step=0)
     fit_interruptibly(trainer, module, Steps(objective.name), resume)
@@ -81,9 +79,6 @@ def train_layers(objective: Objective, training: Training, folder: Path, logger:
 
     if training.patience is not None:
         candidates = [(first_scores["val/loss"], first_weights)]
-        candidates.append(
-            (module.scores()["val/loss"], layers.state_dict())
-        )  # the last step may be unchecked
         if checkpoints.best is not None:
             candidates.append((checkpoints.best, weights_in(checkpoints.best_path)))
         _, best_weights = min(candidates, key=lambda candidate: candidate[0])
@@ -159,7 +154,7 @@ def build_trainer(
     callbacks = [checkpoints, ProgressBar(["val/loss"], max(1, steps // NUM_REPORTS), module.objective.name)]
     if module.plan.patience is not None:
         callbacks.append(EarlyStopping("val/loss", patience=module.plan.patience))
-    return pl.Trainer(
+    trainer = pl.Trainer(
         accelerator=device.type,
         devices=[device.index or 0] if device.type == "cuda" else 1,
         plugins=[LightningEnvironment()],
@@ -168,7 +163,7 @@ def build_trainer(
         max_epochs=-1,
         max_steps=steps,
         gradient_clip_val=1.0,
-        val_check_interval=min(module.plan.check_every, steps),
+        val_check_interval=module.plan.check_every,
         check_val_every_n_epoch=None,
         limit_val_batches=None if module.objective.validate else 0,
         num_sanity_val_steps=0,
@@ -177,12 +172,13 @@ def build_trainer(
         enable_progress_bar=False,
         enable_model_summary=False,
     )
+    return with_own_loops(trainer)
 
 
 def fit_interruptibly(
     trainer: pl.Trainer, module: NetModule, data: pl.LightningDataModule, resume: Path | str | None
 ) -> None:
-    """``trainer.fit``, with Ctrl-C left to the caller: Lightning would end the process."""
+    """``trainer.fit``, with KeyboardInterrupt left to the caller: Lightning would end the process."""
     on_interrupt = signal.getsignal(signal.SIGINT)
     try:
         trainer.fit(module, datamodule=data, ckpt_path=resume, weights_only=True)
