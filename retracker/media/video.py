@@ -312,6 +312,11 @@ def _decode_from_key(
 ) -> Iterator[tuple[int, av.VideoFrame]]:
     """Seek to a key frame, and yield numbered frames until one is not the one that the table expects."""
     times = table.times
+    if key and stream.codec_context.name == "h264":
+        # The first packet names the encoder, by which FFmpeg makes up for the faults of old versions of x264.
+        with suppress(av.error.FFmpegError, StopIteration):
+            container.seek(times[0], stream=stream)
+            next(container.demux(stream)).decode()
     # Aim earlier: a file without an index is searched by the times of decoding, and not for a key frame.
     container.seek(times[max(0, key - MAX_REORDERED - 1)], stream=stream)
     packets = dropwhile(lambda one: one.pts != times[key] or one.is_discard, container.demux(stream))
