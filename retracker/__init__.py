@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from retracker.media.labels.records import Label, Provenance, StoredVideo
     from retracker.media.stills import Stills
     from retracker.media.units import Axes, Scale
-    from retracker.results import TrackResult, read_tracks
+    from retracker.results import SparseResult, TrackResult, read_tracks
     from retracker.results.animals import exchange
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from retracker.study.setup.zones import Circle, Polygon
     from retracker.study.table.study_table import Summary, summarise
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
+    from retracker.tracking.cover import Cover
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
     from retracker.tracking.video import check, correct, track
@@ -49,6 +50,7 @@ __all__ = [
     "Circle",
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
+    "Cover",
     "Dense",
     "FrameStages",
     "Grid",
@@ -63,6 +65,7 @@ __all__ = [
     "Rest",
     "Scale",
     "Setup",
+    "SparseResult",
     "StoredVideo",
     "Summary",
     "TrackResult",
@@ -94,6 +97,7 @@ _HOMES = MappingProxyType(
         "Circle": "retracker.study.setup.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
+        "Cover": "retracker.tracking.cover",
         "Dense": "retracker.tracking.queries",
         "Detector": "retracker.detection.detector",
         "FrameStages": "retracker.stages.positions",
@@ -109,6 +113,7 @@ _HOMES = MappingProxyType(
         "Rest": "retracker.study.setup.rules",
         "Scale": "retracker.media.units",
         "Setup": "retracker.study.setup.setups",
+        "SparseResult": "retracker.results",
         "Stills": "retracker.media.stills",
         "StoredVideo": "retracker.media.labels.records",
         "Summary": "retracker.study.table.study_table",

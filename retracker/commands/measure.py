@@ -12,7 +12,7 @@ from retracker.media.units import (
     Stretch,
     check_quantity,
 )
-from retracker.results import read_tracks
+from retracker.results import read_dense_tracks
 from retracker.results.measuring import Measurement
 from retracker.shell import say
 from retracker.study.batch import tables
@@ -90,7 +90,7 @@ def _measure_file(args: Namespace) -> None:
     wrong = [parse_stretch(text) for text in args.wrong]
     distances = [tables.parse_names(text) for text in args.distance]
     _prepare_study_file(args.tracks)
-    result = read_tracks(args.tracks)
+    result = read_dense_tracks(args.tracks)
     if result.size is None and args.origin is None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
     measurement = measured(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps, distances=distances)

@@ -16,7 +16,7 @@ from retracker.media.track_formats import TRACK_FORMATS, check_installed
 from retracker.shell import say
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
-from retracker.study.batch import detecting, measuring, studies
+from retracker.study.batch import covering, detecting, measuring, studies
 from retracker.study.batch.corrections import corrected_videos
 from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
@@ -68,6 +68,7 @@ def check_arguments(args: TrackOptions) -> None:
     formats = shell.parse_formats(args.save, TRACK_FORMATS)
     for kind in formats:
         check_installed(kind)
+    covering.check_options(args)
     measuring.check_options(args, formats)
     detecting.check_options(args)
     shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "group_size", "stride")

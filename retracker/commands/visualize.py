@@ -1,7 +1,7 @@
 """``retracker visualize``: draw tracks onto their video."""
 
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Mapping
 from pathlib import Path
 
 import torch
@@ -12,13 +12,14 @@ from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced
 from retracker.options import USE_A_POINT
-from retracker.results import read_tracks
+from retracker.results import SparseResult, read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of
 from retracker.study.results.output_names import possible_names
 from retracker.types import VideoTracks
 from retracker.visualize.panels import MatchLines, SideBySide, reference_frame
 from retracker.visualize.spacetime import TURNS
+from retracker.visualize.sparse import SparsePainter
 from retracker.visualize.tracks import TrackStyle, readable_zoom
 
 MAX_SHEETS = 40  # frames of a space-time plot; all are held in memory
@@ -32,7 +33,9 @@ def run(args: Namespace) -> None:
     out = args.out or default_output(args)
     _check_arguments(args, out)
     titles, turns = panel_titles(args), chosen_turns(args.turn, out)
-    results = read_all([*args.tracks, *filter(None, [args.truth])])
+    stored = {path: read_tracks(path) for path in (*args.tracks, *filter(None, [args.truth]))}
+    sparse = None if titles or args.lines or args.spacetime else stored[args.tracks[0]]
+    results = comparable({args.tracks[0]: sparse.video} if isinstance(sparse, SparseResult) else stored)
     first = results[args.tracks[0]]
     source = source_of(first, args.video, args.tracks[0])
     for path, result in results.items():
@@ -44,7 +47,9 @@ def run(args: Namespace) -> None:
 
     painters = [painter_of(results[path], style, first) for path in args.tracks]
     overlay: Overlay = painters[0]
-    if args.lines:
+    if isinstance(sparse, SparseResult):
+        overlay = SparsePainter(sparse, style)
+    elif args.lines:
         t, numbers = reference_frame(painters[0]), list(map(source.window.number, range(len(first.tracks))))
         overlay = MatchLines(painters[0], source.read([t])[0], t, numbers)
     elif titles:
@@ -147,9 +152,13 @@ def chosen_style(args: Namespace, source: FrameSource) -> TrackStyle:
         raise ValueError(f"--{error}") from error
 
 
-def read_all(paths: Sequence[Path]) -> dict[Path, VideoTracks]:
-    """Read all files. Raises ValueError if they are not of the same points and frames."""
-    results = {path: evenly_spaced(read_tracks(path)) for path in paths}
+def comparable(stored: Mapping[Path, VideoTracks | SparseResult]) -> dict[Path, VideoTracks]:
+    """The files' tracks in columns. Raises ValueError if they are not of the same points and frames."""
+    paths = list(stored)
+    results = {
+        path: one.in_columns() if isinstance(one, SparseResult) else evenly_spaced(one)
+        for path, one in stored.items()
+    }
     first = results[paths[0]]
     num_frames, num_points = first.visible.shape
     if not num_frames:

@@ -68,7 +68,7 @@ from retracker.media.labels.formats.deeplabcut import read_configuration
 from retracker.media.labels.formats.project import PROJECT, SUFFIX, project_file
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
-from retracker.results import read_tracks
+from retracker.results import read_dense_tracks
 from retracker.study.batch.states import ResultStates
 from retracker.study.errors import Conflict, NotFound, UserError, naming
 from retracker.study.project.clips import SessionClip, jpeg_of, open_clip
@@ -290,7 +290,7 @@ class Demo:
         if self.clip is not None:
             session = self._sessions[self._workspace.add_video(self.clip)]
             if self.saved is not None:
-                result = read_tracks(self.saved)
+                result = read_dense_tracks(self.saved)
                 open_tracks(session, result, self.saved.name)
                 self._workspace.include_skeleton(session, result.edges)
         elif self.saved is not None:
@@ -406,7 +406,7 @@ class Demo:
             path = path.rename(path.with_name(file_stem(name)[:MAX_STEM] + ending))  # readers look at it
             with naming(path, name):
                 if is_result(path):
-                    result = await run_in_threadpool(read_tracks, path)
+                    result = await run_in_threadpool(read_dense_tracks, path)
                     add, edges = partial(open_tracks, session, result, name), result.edges
                     remarks = []
                 else:

@@ -32,10 +32,12 @@ from retracker.media.tracked_images import image_arrays, read_images
 from retracker.types import Reason, VideoTracks
 
 VERSION = 3  # of the .npz; version 1 does not state it
+SPARSE_VERSION = 4  # only that of ``sparse_files.py``
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
 PART = "part"  # before it, if names and individuals do not tell the parts
 INDIVIDUAL = "individual"  # before these, if animals have names
+AGE = "point_age"  # the last column of sparse tracks
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
@@ -201,15 +203,24 @@ def read_track_file(path: str | Path) -> VideoTracks:
     """Read an .npz or a .csv of tracks, or an .npz of labels; ``retracker.read_tracks`` has the details."""
     file = existing_file(path)
     if file.suffix.lower() == ".csv":
-        return _with_parts(_read_csv(file))
+        return tracks_of_table(file, read_table(file))
     if file.suffix.lower() != ".npz":
         raise ValueError(f"{path}: expected tracks in a .npz or a .csv file")
     with open_npz(path, "tracks of retracker") as archive:
-        # Labels that people write themselves may have a version of their own.
-        version = int(archive["version"]) if "version" in archive and "confidence" in archive else 1
-        if version <= VERSION:
-            return _with_parts(replace(_read_npz(archive), **read_images(archive, file)))
+        if (version := version_of(archive)) <= VERSION:
+            return tracks_of_arrays(file, archive)
+    if version == SPARSE_VERSION:
+        raise ValueError(f"{path}: holds the points of --cover, which come and go; expected lasting points")
     raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
+
+
+def version_of(archive: Mapping[str, np.ndarray]) -> int:
+    """Labels that people write themselves may have a version of their own, which does not count."""
+    return int(archive["version"]) if "version" in archive and "confidence" in archive else 1
+
+
+def tracks_of_arrays(path: Path, archive: Mapping[str, np.ndarray]) -> VideoTracks:
+    return _with_parts(replace(_read_npz(archive), **read_images(archive, path)))
 
 
 def read_tracks(path: str | Path) -> VideoTracks:
@@ -248,7 +259,7 @@ def evenly_spaced(result: VideoTracks) -> VideoTracks:
         spread[name][place] = values
     if result.times is not None:
         spread["times"] = torch.from_numpy(np.interp(frames, known, result.times.numpy()))
-    return _fill_gaps(replace(result, **spread))
+    return fill_gaps(replace(result, **spread))
 
 
 def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
@@ -278,7 +289,7 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     known["edges"] = read_edges(archive)
     known["reason"] = _read_reason(archive, visible)
     known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
-    return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
+    return fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
 
 
 def read_point_names(archive: Mapping[str, np.ndarray]) -> dict[str, tuple[str, ...]]:
@@ -338,8 +349,12 @@ def _unless_stale(
     return reason
 
 
-def _read_csv(path: Path) -> VideoTracks:
-    table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL, PART])
+def read_table(path: Path) -> NumberTable:
+    return read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL, PART])
+
+
+def columns_of(path: Path, table: NumberTable) -> tuple[Float64[np.ndarray, " L"], ...]:
+    """A table's ``COLUMNS``; a missing confidence is the visibility. Raises ValueError for a wrong cell."""
     if not len(table.lines):
         raise ValueError(f"{path}: holds no tracks below its header")
     unknown = np.full(len(table.lines), np.nan)
@@ -356,26 +371,35 @@ def _read_csv(path: Path) -> VideoTracks:
             row = fine.argmin()
             got = table.columns[name][row]
             raise ValueError(f"{path}, line {table.lines[row]}: expected {what} as {name}, got {got:g}")
+    return frame, point, x, y, visible, np.where(np.isnan(confidence), visible > 0.5, confidence), time
+
+
+def times_of(t: Int64[np.ndarray, " L"], time: Float64[np.ndarray, " L"]) -> Float[Tensor, " T"] | None:
+    """The time of each frame, from that of each line; None unless all are known."""
+    times = np.full(t.max() + 1, np.nan)
+    times[t[~np.isnan(time)]] = time[~np.isnan(time)]
+    return None if np.isnan(times).any() else torch.from_numpy(times)
+
+
+def tracks_of_table(path: Path, table: NumberTable) -> VideoTracks:
+    frame, point, x, y, visible, confidence, time = columns_of(path, table)
     frames, t = np.unique(frame, return_inverse=True)
     points, n = np.unique(point, return_inverse=True)
     row = _rows_by_frame_and_point(path, table.lines, t, n)
-    times = np.full(len(frames), np.nan)
-    times[t[~np.isnan(time)]] = time[~np.isnan(time)]
-    entries = np.stack([x, y, visible, np.where(np.isnan(confidence), visible > 0.5, confidence)], axis=-1)
+    entries = np.stack([x, y, visible, confidence], axis=-1)
     grid = torch.from_numpy(np.where(row[..., None] < 0, np.nan, entries[row]))  # T N 4
-    return _fill_gaps(
-        VideoTracks(
-            tracks=grid[..., :2].float(),
-            visible=grid[..., 2] > 0.5,
-            confidence=grid[..., 3].float(),
-            times=None if np.isnan(times).any() else torch.from_numpy(times),
-            frames=_unless_consecutive(frames),
-            ids=_unless_consecutive(points),
-            names=_texts(path, table, NAME, n),
-            individuals=_texts(path, table, INDIVIDUAL, n),
-            parts=_texts(path, table, PART, n),
-        )
+    result = VideoTracks(
+        tracks=grid[..., :2].float(),
+        visible=grid[..., 2] > 0.5,
+        confidence=grid[..., 3].float(),
+        times=times_of(t, time),
+        frames=unless_consecutive(frames),
+        ids=unless_consecutive(points),
+        names=_texts(path, table, NAME, n),
+        individuals=_texts(path, table, INDIVIDUAL, n),
+        parts=_texts(path, table, PART, n),
     )
+    return _with_parts(fill_gaps(result))
 
 
 def _texts(path: Path, table: NumberTable, column: str, n: Int64[np.ndarray, " L"]) -> tuple[str, ...] | None:
@@ -390,7 +414,7 @@ def _texts(path: Path, table: NumberTable, column: str, n: Int64[np.ndarray, " L
     return tuple(named.get(point, ("", 0))[0] for point in range(n.max() + 1)) if named else None
 
 
-def _unless_consecutive(numbers: Float64[np.ndarray, " L"]) -> Int[Tensor, " L"] | None:
+def unless_consecutive(numbers: Float64[np.ndarray, " L"]) -> Int[Tensor, " L"] | None:
     """None for 0, 1, 2, ..."""
     return None if np.array_equal(numbers, np.arange(len(numbers))) else torch.from_numpy(numbers).long()
 
@@ -414,7 +438,7 @@ def _rows_by_frame_and_point(
     return row
 
 
-def _fill_gaps(result: VideoTracks) -> VideoTracks:
+def fill_gaps(result: VideoTracks) -> VideoTracks:
     """Replace non-finite positions by the last known one (else the first), hidden and with confidence 0."""
     known = result.tracks.isfinite().all(-1)
     if known.all():

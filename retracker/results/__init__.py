@@ -1,13 +1,15 @@
 """The result of tracking a video, which can be saved, read back and drawn."""
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
 from typing import Any
 
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import format_size
-from retracker.media.track_files import read_track_file
+from retracker.media.sparse_files import read_any_tracks
+from retracker.media.sparse_tracks import SparseTracks
+from retracker.media.track_files import fill_gaps
 from retracker.results.rendering import draw_result
 from retracker.results.saving import save_result
 from retracker.types import VideoTracks
@@ -86,17 +88,67 @@ class TrackResult(VideoTracks):
         return draw_result(self, video, path, **style)
 
 
+@dataclass(frozen=True, kw_only=True)
+class SparseResult(SparseTracks):
+    """The tracks of a ``Cover``, whose points come and go.
+
+    There are M rows, one for each point in each frame of its life, in the order of the frames. Positions are
+    as in a ``TrackResult``.
+
+    Attributes:
+        t: The frame of each row, counted among the tracked frames from 0, (M,).
+        point: The number of its point, (M,). Points are numbered from 0 as they begin.
+        xy: Its position, (M, 2).
+        visible: Whether it is visible, (M,).
+        confidence: The probability that it is visible and its position correct, (M,).
+        reason: Why it is not visible, (M,), as values of ``Reason``. Only .npz stores it.
+        queries: Where each point began, as rows (t, x, y), (N, 3). Only .npz stores them.
+        video: The ``size``, ``fps``, ``times``, ``frames`` and ``cuts``, as a ``TrackResult`` has them.
+    """
+
+    def __repr__(self) -> str:
+        size = "" if self.size is None else f" of {format_size(self.size)}"
+        visible = f"{int(self.visible.sum()) / max(1, self.num_frames):.0f} visible at a time"
+        return f"<SparseResult: {self.num_points} points in {self.num_frames} frames{size}, {visible}>"
+
+    @usual_defaults()
+    def dense(self, start: int = 0, stop: int | None = None) -> TrackResult:
+        """The frames from ``start`` to before ``stop``, with a column for each point that lives in them.
+
+        ``ids`` says which points these are. Outside its life a point rests, hidden, with confidence 0.
+        Raises ValueError for more than 20 million positions.
+        """
+        return TrackResult(**vars(fill_gaps(self.in_columns(start, stop))))
+
+    @usual_defaults()
+    def save(self, *paths: str | PathLike, video: object = None, min_confidence: float | int = 0) -> None:
+        """Write the tracks as ``TrackResult.save`` does. Other programs' formats get ``dense()``."""
+        save_result(self, paths, video, min_confidence)
+
+    @usual_defaults()
+    def draw(self, video: object, path: str | PathLike | None = None, **style: Any) -> Inline | None:
+        """Draw each point onto the video while it lives, as ``TrackResult.draw`` does."""
+        return draw_result(self, video, path, **style)
+
+
 @usual_defaults()
-def read_tracks(path: str | Path) -> TrackResult:
+def read_tracks(path: str | Path) -> TrackResult | SparseResult:
     """Read tracks from an .npz or .csv file written by ``retracker track`` or ``TrackResult.save``.
 
     Training labels (an .npz with ``tracks`` and ``visible``) can be read too. A .csv may have been filtered,
     sorted or saved again by another program: its rows are placed by frame and id. Where a row or a position
     is missing, the point keeps its last known position and is not visible, with confidence 0.
+    The files of a ``Cover`` give a ``SparseResult``.
 
     Raises:
         FileNotFoundError: If there is no such file.
         ValueError: If the file is damaged or holds no tracks.
     """
-    stored = read_track_file(path)
-    return TrackResult(**{field.name: getattr(stored, field.name) for field in fields(stored)})
+    stored = read_any_tracks(path)
+    return SparseResult(**vars(stored)) if isinstance(stored, SparseTracks) else TrackResult(**vars(stored))
+
+
+def read_dense_tracks(path: str | Path) -> TrackResult:
+    """Read tracks with a column for each point, however they are stored."""
+    result = read_tracks(path)
+    return result.dense() if isinstance(result, SparseResult) else result

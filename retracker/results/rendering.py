@@ -15,6 +15,7 @@ from torch import Tensor
 from retracker.media.image import check_image_name, write_animation, write_image
 from retracker.media.resizing import finest_size, resize_to_show, with_square_pixels
 from retracker.media.sources import FrameSource
+from retracker.media.sparse_tracks import SparseTracks, video_of
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
 from retracker.media.units import Motion
@@ -34,6 +35,7 @@ from retracker.visualize.angles import AnglePainter
 from retracker.visualize.inline import Inline, to_file_or_inline
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, spread_evenly
 from retracker.visualize.spacetime import SpaceTime
+from retracker.visualize.sparse import SparsePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
 SHEET_FRAMES = 6  # frames shown side by side in an image
@@ -51,21 +53,26 @@ VIDEO_FRAMES = 80
 class Reduced:
     """Draws what ``overlay`` draws, no larger than a notebook shows it."""
 
-    overlay: TrackPainter | AnglePainter
+    overlay: TrackPainter | SparsePainter | AnglePainter
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
         drawn = self.overlay.draw(image, t)
         return resize_to_show(drawn, finest_size((drawn.shape[1], drawn.shape[2]), INLINE_PX))
 
 
-Overlay = TrackPainter | AnglePainter | SideBySide | MatchLines | Reduced  # each has draw(frame, t)
+Overlay = TrackPainter | SparsePainter | AnglePainter | SideBySide | MatchLines | Reduced  # draw(frame, t)
 
 
 def draw_result(
-    result: VideoTracks, video: Any, path: str | PathLike | None, motion: Motion | None = None, **style: Any
+    tracks: VideoTracks | SparseTracks,
+    video: Any,
+    path: str | PathLike | None,
+    motion: Motion | None = None,
+    **style: Any,
 ) -> Inline | None:
     """Draw all tracks, and the angles of their ``motion``, onto ``video``, as ``TrackResult.draw`` does."""
-    if motion is None:  # whose angles have a value for each row as it is
+    result = video_of(tracks)
+    if motion is None and tracks is result:  # angles and sparse tracks count the rows as they are
         result = evenly_spaced(result)
     source = source_of(result, video)
     if path is not None and not is_video(Path(path)):
@@ -74,8 +81,12 @@ def draw_result(
     if are_stills(result):
         style = {"trail": 0, "hidden": "skip"} | style
     style.setdefault("zoom", readable_zoom(height))
-    painter = painter_of(result, TrackStyle(**style), result)
-    drawn = painter if motion is None else AnglePainter(painter, motion)
+    drawn: TrackPainter | SparsePainter | AnglePainter
+    if isinstance(tracks, SparseTracks):
+        drawn = SparsePainter(tracks, TrackStyle(**style))
+    else:
+        painter = painter_of(result, TrackStyle(**style), result)
+        drawn = painter if motion is None else AnglePainter(painter, motion)
     overlay = Reduced(drawn) if path is None else drawn
     span = range(len(result.tracks))
     if path is None and len(span) > INLINE_FRAMES:

@@ -1,7 +1,8 @@
 """The one loop over a video, for Python, the command, the browser app, napari and evaluation.
 
-``Driver.track`` and ``Driver.check`` return their work as ``Steps``: a generator with one item for each frame
-of each pass. To show progress, count the items. To stop, let the driver's ``stop`` return True.
+``Driver.track``, ``cover`` and ``check`` return their work as ``Steps``: a generator with one item for each
+frame of each pass.
+To show progress, count the items. To stop, let the driver's ``stop`` return True.
 To track only some frames, as after a correction, give it an ``Excerpt``.
 """
 
@@ -13,17 +14,21 @@ from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
 
+import torch
 from jaxtyping import Bool, Int
 from torch import Tensor
 
 from retracker.media.sources import Frame, FrameSource
-from retracker.results import TrackResult
+from retracker.media.sparse_tracks import without_points
+from retracker.results import SparseResult, TrackResult
 from retracker.stages.frame import EncodedFrame
 from retracker.tracking.clips import KeyframeTracker, StageHook
+from retracker.tracking.cover import Cover, CoverTracker
 from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
 from retracker.tracking.jumps import JumpTracker
 from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import Passes, from_regular_dino_keyframe, passes_of
 from retracker.tracking.reading import Clip
@@ -143,6 +148,29 @@ class Driver:
         steps = self._saving(self._tracking(points, clip, passes.chunks, ahead=ahead), earlier)
         return Steps(total=passes.steps, earlier=earlier, steps=steps, result=result)
 
+    def cover(self, cover: Cover) -> Steps[SparseResult]:
+        """Keep the video covered with points, in one pass. Raises ValueError if their tracks cannot fit."""
+        total = self.source.declared()
+        check_room(cover.num_points, total)
+        clip = Clip(self.source, self.stop, self.tracker.config.cuts, self.journal)
+        points = CoverTracker(self.tracker, cover, clip.size, self.journal)
+        earlier = points.num_frames
+
+        def steps() -> Generator[Step]:
+            for t, frame in clip.forward(earlier):
+                tracks = points.step(frame, clip.times[t], clip.cuts)
+                yield Step(Activity.FORWARD, range(total or 0), t, frame, tracks)
+            self._end(clip)
+
+        def result() -> SparseResult:
+            rows = points.columns()
+            is_first = rows["point"].cummax(0).values.diff(prepend=torch.tensor([-1])) > 0  # ids only grow
+            queries = torch.column_stack([rows["t"][is_first], rows["xy"][is_first]]).double()
+            video = without_points(clip.num_frames, **clip.description())
+            return SparseResult(**rows, queries=queries, video=video)
+
+        return Steps(total=total, earlier=earlier, steps=self._saving(steps(), 0), result=result)
+
     def check(
         self, tracks: Tracks, keyframes: Keyframes, *, both_ways: bool = True, at_once: int | None = None
     ) -> Steps[Bool[Tensor, "T N"] | None]:
@@ -188,6 +216,9 @@ class Driver:
             yield from one_pass(Activity.BACKWARD, back, backward_runs, recorded, frames)
             if clip.stopped:
                 break
+        self._end(clip)
+
+    def _end(self, clip: Clip) -> None:
         if not clip.stopped:
             self.tracker.reset()  # its points need neither memory nor saving any more
         if self.journal is not None and (clip.stopped or self.journal.exists):

@@ -69,6 +69,8 @@ class OnlineTracker:
     ``TrackingConfig``, as in ``config={"verifier.enabled": False}``.
     """
 
+    expected_points = 0  # that will be tracked at once, if that is known: groups are sized for as many
+
     def __init__(
         self,
         model: nn.Module,
@@ -273,7 +275,11 @@ class OnlineTracker:
         """The size of new groups. On a GPU, and for points that see each other, the last one grows to it."""
         net = self.net
         if net.independent_points and features.levels[0].map.is_cpu:
-            return balanced_group_size(num_new) if rows_are_independent(net) else self.group_size
+            return (
+                balanced_group_size(max(num_new, self.expected_points))
+                if rows_are_independent(net)
+                else self.group_size
+            )
         lacking = num_new - sum(group.ids.count(None) for group in self._groups)
         if lacking <= 0:
             return self.group_size

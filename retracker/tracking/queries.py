@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 import torch
@@ -94,17 +95,22 @@ class Mask(Layout):
     frame: int = 0
 
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
-        values = self.mask if isinstance(self.mask, Tensor) else np.asarray(self.mask)
-        mask = torch.as_tensor(values != 0)
-        if mask.shape != (height, width):
-            got = format_size((len(mask), mask.shape[1])) if mask.ndim == 2 else f"shape {tuple(mask.shape)}"
-            raise ValueError(f"expected a mask of the frame's {format_size((height, width))}, got {got}")
+        mask = checked_mask(self.mask, (height, width))
         points = Dense(self.spacing).points(height, width)
         column, row = points.long().unbind(-1)
         points = points[mask[row, column]]
         if not len(points):
             raise ValueError(f"the mask holds none of the points that lie {self.spacing} px apart")
         return points
+
+
+def checked_mask(values: Any, size: Size) -> Bool[Tensor, "H W"]:
+    """Where an array is not zero. Raises ValueError unless it has the frames' size."""
+    mask = torch.as_tensor((values if isinstance(values, Tensor) else np.asarray(values)) != 0)
+    if mask.shape != size:
+        got = format_size((len(mask), mask.shape[1])) if mask.ndim == 2 else f"shape {tuple(mask.shape)}"
+        raise ValueError(f"expected a mask of the frame's {format_size(size)}, got {got}")
+    return mask
 
 
 def parse_queries(queries: Tensor | np.ndarray | Sequence | Layout, size: Size) -> Queries:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, overload
 from unicodedata import normalize
 
 import numpy as np
@@ -17,12 +17,13 @@ from retracker.defaults import usual_defaults
 from retracker.media.labels.queries import Labels
 from retracker.media.sources import WHOLE, FrameSource, Window, open_frames
 from retracker.progress import progress_bar
-from retracker.results import TrackResult
+from retracker.results import SparseResult, TrackResult
 from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
 from retracker.stages.dino.step import between_dino_keyframes
 from retracker.tracking.clips import ClipTracker, StageHook
+from retracker.tracking.cover import Cover
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes, keyframes_of, plan_correction
@@ -61,11 +62,15 @@ class Finder(ABC):
         return ""
 
 
+@overload
+def track(model: nn.Module, video: Any, queries: Cover, *options: Any, **named: Any) -> SparseResult: ...
+@overload
+def track(model: nn.Module, video: Any, queries: Any, *options: Any, **named: Any) -> TrackResult: ...
 @usual_defaults()
 def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and who is told (4)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
-    queries: Tensor | np.ndarray | Sequence | Layout | Labels | Finder,
+    queries: Tensor | np.ndarray | Sequence | Layout | Labels | Finder | Cover,
     backward: bool = False,
     image_size: int | None = None,
     progress: Callable[[], None] | bool | None = None,
@@ -83,7 +88,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     group_size: int | None = None,
     individuals: Sequence[str] | None = None,
     on_stages: StageHook | None = None,
-) -> TrackResult:
+) -> TrackResult | SparseResult:
     """Track points through a video.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. Behind a hard cut, points
@@ -96,6 +101,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
         queries: One row (t, x, y) for each point: its frame, and its position there in raster pixels. It may
             also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
             ``Labels`` bring their names, animals and skeleton, and say which of them are predictions.
+            With a ``Cover``, points come and go, and the result is a ``SparseResult``.
         backward: Whether points are also tracked from their queries back to the start. An iterator's frames
             up to the last query are then kept in memory.
         image_size: The network works on about ``image_size ** 2`` pixels of each frame. None is the model's
@@ -138,6 +144,18 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
         with _reporting(progress, source.declared()) as report:
             result = queries.find(model, source, report, stop, visible_threshold)
         return _with_warning(queries, result, source)
+    if isinstance(queries, Cover):
+        _refuse_for_cover(
+            backward=backward or None,
+            points_per_chunk=points_per_chunk,
+            names=names,
+            min_distance=min_distance,
+            individuals=individuals,
+            on_stages=on_stages,
+        )
+        steps = Driver(tracker, source, stop).cover(queries)
+        with _reporting(progress, steps.total) as report:
+            return steps.finish(report)
     keyframes, about = _points_of(queries, source, names, individuals)
     options = {
         "backward": backward,
@@ -147,6 +165,11 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     }
     result = _track_keyframes(Driver(tracker, source, stop), keyframes, options, points_per_chunk, progress)
     return about.given_to(result)
+
+
+def _refuse_for_cover(**options: object) -> None:
+    if given := [name for name, value in options.items() if value is not None]:
+        raise ValueError(f"{given[0]}: is for queries that are given, but a Cover chooses its own as it goes")
 
 
 def _with_warning(finder: Finder, result: TrackResult, source: FrameSource) -> TrackResult:

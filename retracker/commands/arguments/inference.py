@@ -30,6 +30,7 @@ TRACK = """Track points through videos.
 
   retracker track sample --grid 10                       a grid on the packaged clip
   retracker track clip.mp4 --points "0,320,180"          one point, given as frame,x,y
+  retracker track walk.mp4 --cover 300                   points wherever the camera looks
   retracker track clip.mp4 --queries clicks.csv --save csv,mp4
   retracker track videos/ --queries mouse.safetensors    the points of a learnt detector
   retracker track photos/ --queries mouse.safetensors --stills --animals 3
@@ -86,8 +87,10 @@ def _add_queries(parser: OneLineParser) -> None:
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX pixels apart; 1: every pixel")
+    cover = "keep about N visible points all over the video, or over --mask: new ones replace the lost"
+    points("--cover", type=positive, metavar="N", help=cover)
     mask = "points where an image of the frame's size is neither black nor transparent"
-    points("--mask", type=Path, metavar="IMAGE", help=mask)
+    add("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     keyframes = "named queries or labels that win over a detector"
     add("--keyframes", type=Path, action=LastCounts, metavar="PATH", help=keyframes)
@@ -142,7 +145,11 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     _add_output(parser, TRACK_FORMATS, default="npz,mp4")
     confident = f"of a position in DeepLabCut's file; 0 keeps hidden ones, too (default: {MIN_CONFIDENCE})"
     add("--min-confidence", type=float, metavar="P", help=confident)
-    return parser.parse_args(argv)
+    arguments = parser.parse_args(argv)
+    for name in ("queries", "points", "grid", "dense"):  # a mask goes with --cover alone
+        if arguments.mask is not None and getattr(arguments, name) is not None:
+            parser.error(f"argument --mask: not allowed with argument --{name}")
+    return arguments
 
 
 def _add_geometry(parser: OneLineParser) -> None:

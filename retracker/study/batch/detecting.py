@@ -23,6 +23,7 @@ from retracker.study.batch.options import TrackOptions
 from retracker.study.results.inputs import Video, is_live
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import OtherSizeError
+from retracker.types import VideoTracks
 
 # Options of the tracker, which a detector has no use for.
 UNUSED = ("check", "backward", "min_distance", "image_size", "dino_every", "points_per_chunk", "group_size")
@@ -92,7 +93,7 @@ def print_unfamiliar(args: TrackOptions, sentences: Mapping[str, str]) -> None:
     shell.say(f"look at the drawn tracks; if they are wrong, label a few more frames: {shlex.join(words)}")
 
 
-def print_jumps(result: TrackResult) -> None:
+def print_jumps(result: VideoTracks) -> None:
     """A keyframe exchanges animals from their last contact on, though it may be meant for the whole video."""
     if result.queries is not None or result.keyframes is None:
         return

@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -14,14 +14,16 @@ from retracker.detection.detector import Detector
 from retracker.media.cropping import crop_of
 from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource, VideoFile, Window, open_frames
+from retracker.media.sparse_tracks import video_of, with_video
 from retracker.media.track_files import stored_frame_size
 from retracker.media.tracked_images import describe_images
-from retracker.results import TrackResult, read_tracks
+from retracker.results import SparseResult, TrackResult, read_tracks
 from retracker.results.review import contradicting_keyframes, doubtful_mask
 from retracker.shell import Stop, say
 from retracker.study.batch import (
     checking,
     corrections,
+    covering,
     detecting,
     measuring,
     points,
@@ -43,14 +45,21 @@ from retracker.study.results.result_files import (
     files_named,
     stills_hash,
 )
+from retracker.tracking.cover import Cover
+from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
+from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts, and contradictions
 DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
+HIDDEN_AT_CUTS = "points are hidden until they are confidently re-detected"
 COMPILING = "the first run compiles for a while"
+
+
+Result = TrackResult | SparseResult
 
 
 class Outcome(NamedTuple):
@@ -130,7 +139,7 @@ def finish_video(
     args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
-    queries: Keyframes | Detector,
+    queries: Keyframes | Detector | Cover,
     names: Names,
     files: ResultFiles,
     stop: Stop,
@@ -143,9 +152,9 @@ def finish_video(
         result, contents = saved_result(files, names, source), files.written["npz"].contents
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
-        result = replace(result, predicted=names.predicted)
+        result = with_video(result, predicted=names.predicted)
         print_result(args, source, result, stop)
-        if args.check and journal is not None and not stop():
+        if args.check and isinstance(result, TrackResult) and journal is not None and not stop():
             result, failures = checked(args, model, source, result, stop, journal)
         is_stopped = bool(stop())
         # A check that failed may have left its tracker in the middle of a frame.
@@ -172,12 +181,14 @@ def finish_video(
     return Outcome("tracked" if contents.is_finished else "stopped", studies.as_reviewed(contents, files))
 
 
-def saved_result(files: ResultFiles, names: Names, source: FrameSource) -> TrackResult:
+def saved_result(files: ResultFiles, names: Names, source: FrameSource) -> Result:
     """Read the tracks from which further formats are made."""
     if files.review():
         return studies.reviewed_tracks(files)
-    result = names.given_to(read_tracks(files.path("npz")))  # an older file lacks some
-    return replace(result, **describe_images(source, len(result.tracks)))  # they may have new names
+    result = read_tracks(files.path("npz"))
+    if isinstance(result, TrackResult):
+        result = names.given_to(result)  # an older file lacks some
+    return with_video(result, **describe_images(source, len(video_of(result).tracks)))  # perhaps renamed
 
 
 def checked(
@@ -197,17 +208,21 @@ def checked(
 
 def contents_of(
     args: TrackOptions,
-    result: TrackResult,
+    result: Result,
     source: FrameSource,
-    queries: Keyframes | Detector,
+    queries: Keyframes | Detector | Cover,
     request: Request,
     *,
     is_finished: bool,
 ) -> Contents:
-    num_frames, num_points = result.visible.shape
-    num_positions = max(1, num_frames * num_points)
-    has_room = num_positions * DOUBT_BYTES < free_memory()  # the tracks are not written yet
-    unfamiliar = queries.unfamiliar(result, source) if is_finished and isinstance(queries, Detector) else ""
+    num_frames, num_points = shape_of(result)
+    num_positions = max(1, result.visible.numel())
+    doubtful, unfamiliar = None, ""
+    if isinstance(result, TrackResult):
+        if num_positions * DOUBT_BYTES < free_memory():  # the tracks are not written yet
+            doubtful = int(doubtful_mask(result).count_nonzero()) / num_positions
+        if is_finished and isinstance(queries, Detector):
+            unfamiliar = queries.unfamiliar(result, source)
     return Contents(
         run=request.run,
         is_finished=is_finished,
@@ -217,40 +232,53 @@ def contents_of(
         num_frames=num_frames,
         num_points=num_points,
         visible=int(result.visible.count_nonzero()) / num_positions,
-        doubtful=int(doubtful_mask(result).count_nonzero()) / num_positions if has_room else None,
+        doubtful=doubtful,
         unfamiliar=unfamiliar,
         stills=stills_hash(request.stills[:num_frames]),
         uncorrected_run=request.uncorrected_run,
     )
 
 
+def shape_of(result: Result) -> tuple[int, int]:
+    """The numbers of frames and of points."""
+    num_points = result.num_points if isinstance(result, SparseResult) else result.visible.shape[1]
+    return len(video_of(result).tracks), num_points
+
+
 def run_tracker(
     args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
-    queries: Keyframes | Detector,
+    queries: Keyframes | Detector | Cover,
     names: Names,
     stop: Stop,
     journal: Journal | None,
-) -> TrackResult:
+) -> Result:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     if isinstance(queries, Detector):
-        result = detecting.run(args, model, source, queries, stop, journal)
-        if result.keyframes is not None:
-            result.keyframes[:, 1] = source.window.start + result.keyframes[:, 1] * source.window.stride
-        return in_whole_video(result, source.window)
+        found = detecting.run(args, model, source, queries, stop, journal)
+        if found.keyframes is not None:
+            found.keyframes[:, 1] = source.window.start + found.keyframes[:, 1] * source.window.stride
+        return in_whole_video(found, source.window)
     with points.precision(args, model):
-        steps = points.prepare(args, model, source, queries, names, stop, journal)
+        steps: Steps[Any]
+        if isinstance(queries, Cover):
+            steps = Driver(points.online_tracker(args, model), source, stop, journal).cover(queries)
+        else:
+            steps = points.prepare(args, model, source, queries, names, stop, journal)
         with points.tracking_bar(source, steps.total, steps.earlier, COMPILING) as progress:
             result = steps.finish(progress)
     window = source.window
+    if isinstance(queries, Cover):
+        result.queries[:, 0] = window.start + result.queries[:, 0] * window.stride
+        return replace(result, video=in_whole_video(result.video, window))
     renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
     given = None if result.keyframes is None else renumbered.table()
     result = names.given_to(result)
     return in_whole_video(replace(result, queries=renumbered.first_queries(), keyframes=given), window)
 
 
-def in_whole_video(result: TrackResult, window: Window) -> TrackResult:
+def in_whole_video[Tracked: VideoTracks](result: Tracked, window: Window) -> Tracked:
     """The result of a window with the numbers and the rate of its frames."""
     if window.start == 0 and window.stride == 1:
         return result
@@ -262,8 +290,10 @@ def in_whole_video(result: TrackResult, window: Window) -> TrackResult:
     )
 
 
-def chosen_points(args: TrackOptions, source: FrameSource) -> tuple[Keyframes | Detector, Names]:
+def chosen_points(args: TrackOptions, source: FrameSource) -> tuple[Keyframes | Detector | Cover, Names]:
     """What is to be tracked, and the names of its points."""
+    if args.cover is not None:
+        return covering.chosen_cover(args, args.cover, source), Names()
     if not detecting.has_detector(args):
         return points.join(args, *chosen_queries(args, source), source)
     detector = detecting.chosen_detector(args)
@@ -306,16 +336,19 @@ def _layout(args: TrackOptions, window: Window) -> Layout:
     return Grid(DEFAULT_GRID if args.grid is None else args.grid, frame)
 
 
-def print_result(args: TrackOptions, source: FrameSource, result: TrackResult, stop: Stop) -> None:
-    num_frames, num_points = result.visible.shape
+def print_result(args: TrackOptions, source: FrameSource, tracked: Result, stop: Stop) -> None:
+    num_frames, num_points = shape_of(tracked)
+    result = video_of(tracked)
     if stop():
         say(f"interrupted after {num_frames} frames of {source.where}; what was done is kept")
     if num_frames:
-        share = result.visible.float().mean().item()
-        say(f"{num_points} points in {num_frames} frames of {source.where}, visible in {share:.0%}")
+        num_visible = int(tracked.visible.count_nonzero())
+        seen = f"visible in {num_visible / max(1, tracked.visible.numel()):.0%}"
+        seen = f"{num_visible / num_frames:.0f} visible at a time" if args.cover else seen
+        say(f"{num_points} points in {num_frames} frames of {source.where}, {seen}")
         print_rate(args, source, result)
         if not source.is_stills:
-            print_cuts(result, source.window)
+            print_cuts(result, source.window, "new points begin" if args.cover else HIDDEN_AT_CUTS)
             detecting.print_jumps(result)
     if isinstance(source, LiveSource):
         say(source.report())
@@ -326,7 +359,7 @@ def print_result(args: TrackOptions, source: FrameSource, result: TrackResult, s
         say(f"so do {len(contradictions) - MAX_PRINTED} more pairs of keyframes")
 
 
-def print_rate(args: TrackOptions, source: FrameSource, result: TrackResult) -> None:
+def print_rate(args: TrackOptions, source: FrameSource, result: VideoTracks) -> None:
     """Say where times and speeds come from, unless it is from the playback of a video or from --fps."""
     if args.fps is not None or isinstance(source, LiveSource):
         return
@@ -337,7 +370,7 @@ def print_rate(args: TrackOptions, source: FrameSource, result: TrackResult) -> 
         say(f"the file says that its frames were taken {rate}; times and speeds follow that, or --fps")
 
 
-def print_cuts(result: TrackResult, window: Window) -> None:
+def print_cuts(result: VideoTracks, window: Window, consequence: str) -> None:
     """Print the frames at which new shots start."""
     if not result.cuts:
         return
@@ -345,4 +378,4 @@ def print_cuts(result: TrackResult, window: Window) -> None:
     labels = [f"{window.number(t)}" + ("" if times is None else f" ({times[t]:.2f} s)") for t in cuts]
     more = f" and {len(result.cuts) - MAX_PRINTED} more" if len(result.cuts) > MAX_PRINTED else ""
     where = f"{'cut before frame' if len(cuts) == 1 else 'cuts before frames'} {', '.join(labels)}{more}"
-    say(f"{where}; after a cut, points are hidden until they are confidently re-detected")
+    say(f"{where}; after a cut, {consequence}")

@@ -23,6 +23,7 @@ class TrackOptions:
     points: str | None = None
     grid: int | None = None
     dense: int | None = None
+    cover: int | None = None
     mask: Path | None = None
     spacing: int | None = None
     grid_frame: int | None = None

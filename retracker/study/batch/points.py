@@ -14,7 +14,7 @@ from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.progress import Stage
-from retracker.results import TrackResult, read_tracks
+from retracker.results import TrackResult, read_dense_tracks
 from retracker.study.batch import tables
 from retracker.study.batch.options import TrackOptions
 from retracker.tracking.driver import Driver, Steps
@@ -37,7 +37,7 @@ def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
     if not has_keyframes:
         queries = tables.read_queries(path)
         return torch.column_stack([torch.arange(len(queries)), queries])
-    return keyframes_of(read_tracks(path)).in_order().table()
+    return keyframes_of(read_dense_tracks(path)).in_order().table()
 
 
 def join(

@@ -14,7 +14,7 @@ from retracker.detection.detector import Detector
 from retracker.media.camera import source_name
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS
-from retracker.study.batch import detecting, measuring, writing
+from retracker.study.batch import covering, detecting, measuring, writing
 from retracker.study.batch.corrections import with_earlier_corrections
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.points import Names
@@ -24,6 +24,7 @@ from retracker.study.results.output_names import owner_of, place_of, stored_name
 from retracker.study.results.result_files import INDEX, Request, files_named, names_hash
 from retracker.study.results.result_folder import video_fingerprint
 from retracker.tracking.checks import check_tracker
+from retracker.tracking.cover import Cover
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.snapshot import digest, digest_of_tensors, snapshot_digest
 
@@ -72,7 +73,7 @@ def identified(
     args: TrackOptions,
     model: nn.Module,
     source: FrameSource,
-    queries: Keyframes | Detector,
+    queries: Keyframes | Detector | Cover,
     names: Names,
 ) -> Request:
     """Give a request its run, or the one that an earlier command has corrected if that is to be kept."""
@@ -100,7 +101,11 @@ def video_facts(out: Path, tracked_as: str, files: Sequence[Path]) -> list[str]:
 
 
 def run_facts(
-    args: TrackOptions, model: nn.Module, video: list[str], queries: Keyframes | Detector, names: Names
+    args: TrackOptions,
+    model: nn.Module,
+    video: list[str],
+    queries: Keyframes | Detector | Cover,
+    names: Names,
 ) -> RunFacts:
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
@@ -110,7 +115,9 @@ def run_facts(
         weights = snapshot_digest(model.state_dict()), without_gate(config), without_gate(settings)
         return RunFacts(video, detecting.facts_of(args, queries), names.points, weights, options)
     weights = digest(model), config, settings
-    points_asked = digest_of_tensors(vars(queries))
+    points_asked = digest_of_tensors(
+        covering.tensors_of(queries) if isinstance(queries, Cover) else vars(queries)
+    )
     return RunFacts(video, points_asked, names.points, weights, options)
 
 

@@ -8,8 +8,9 @@ import torch
 
 from retracker.detection.detector import Detector
 from retracker.media.sources import FrameSource
+from retracker.media.sparse_tracks import SparseTracks
 from retracker.media.track_files import frame_numbers, in_rows
-from retracker.results import TrackResult, read_tracks
+from retracker.results import TrackResult, read_dense_tracks
 from retracker.shell import say
 from retracker.study.batch import detecting
 from retracker.study.batch.options import TrackOptions
@@ -68,7 +69,9 @@ def apply_review(args: TrackOptions, files: ResultFiles) -> None:
             say(f"{files.request.video}: {remark}")
 
 
-def with_review(result: VideoTracks, args: TrackOptions, files: ResultFiles) -> VideoTracks:
+def with_review(
+    result: VideoTracks | SparseTracks, args: TrackOptions, files: ResultFiles
+) -> VideoTracks | SparseTracks:
     """Review a result whose .npz has just been written, for the formats that follow."""
     apply_review(args, files)
     return reviewed_tracks(files) if files.review() else result
@@ -77,7 +80,7 @@ def with_review(result: VideoTracks, args: TrackOptions, files: ResultFiles) -> 
 def reviewed_tracks(files: ResultFiles) -> TrackResult:
     """Read the .npz in the frames of its run. It has more if a short trial has followed the review."""
     files.begin_converting()
-    result = read_tracks(files.path("npz"))
+    result = read_dense_tracks(files.path("npz"))
     frames = files.written["npz"].contents.frames
     return in_rows(result, [row for row, t in enumerate(frame_numbers(result)) if t in frames])
 

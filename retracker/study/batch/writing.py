@@ -11,10 +11,11 @@ from retracker.host import STOPPED
 from retracker.media.files import SavedBeside
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
+from retracker.media.sparse_tracks import SparseTracks
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
 from retracker.media.tracked_images import write_index
 from retracker.progress import Stage
-from retracker.results.saving import save_tracks
+from retracker.results.saving import as_stored, save_tracks
 from retracker.results.tracked_frames import Progress, silently
 from retracker.shell import FAILURES, Stop, say
 from retracker.study.batch import measuring, studies
@@ -27,7 +28,7 @@ from retracker.types import VideoTracks
 def write_result(
     args: TrackOptions,
     files: ResultFiles,
-    result: VideoTracks,
+    result: VideoTracks | SparseTracks,
     contents: Contents,
     source: FrameSource,
     stop: Stop,
@@ -89,7 +90,11 @@ def lost_formats(formats: Collection[str], failed: Collection[str]) -> list[str]
 
 
 def write_elsewhere(
-    args: TrackOptions, files: ResultFiles, formats: Sequence[str], result: VideoTracks, source: FrameSource
+    args: TrackOptions,
+    files: ResultFiles,
+    formats: Sequence[str],
+    result: VideoTracks | SparseTracks,
+    source: FrameSource,
 ) -> list[str]:
     """Write into a new folder in the first place that takes the first format; returns a line that says so."""
     for place in (".", None) if formats else ():  # None: the temporary folder
@@ -108,16 +113,17 @@ def write_elsewhere(
 def write_format(
     path: Path,
     kind: str,
-    result: VideoTracks,
+    result: VideoTracks | SparseTracks,
     video: str,
     source: FrameSource,
     args: TrackOptions,
     progress: Progress = silently,
 ) -> None:
     """Write one file, with the options that concern its format."""
-    motion = measuring.motion_for(kind, args, result, float(source.pixel_aspect))
-    remark = ""
-    if TRACK_FORMATS[kind].only_confident:
+    result, motion, remark = as_stored(result, kind), None, ""
+    if isinstance(result, VideoTracks):
+        motion = measuring.motion_for(kind, args, result, float(source.pixel_aspect))
+    if isinstance(result, VideoTracks) and TRACK_FORMATS[kind].only_confident:
         threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
         result = only_confident(result, threshold)
         share = result.tracks.isfinite().float().mean().item()

@@ -13,7 +13,7 @@ import torch
 
 from retracker.media.files import open_npz
 from retracker.media.track_files import are_among
-from retracker.results import TrackResult, read_tracks
+from retracker.results import TrackResult, read_dense_tracks
 from retracker.study.errors import UserError, naming
 from retracker.study.project.detector import columns_by_animal
 from retracker.study.project.listing import WorkDone
@@ -57,7 +57,7 @@ def _apply(
     own = record if record and (record.points or record.result or record.removed) else None
     path = result.path if _is_only_copy(result, own) and not restores else result.unreviewed
     with naming(path, path.name):
-        tracks = read_tracks(path)
+        tracks = read_dense_tracks(path)
     check_video(tracks, session, path.name)
     is_reviewed = path == result.path and bool(result.review)
     is_untouched = not (own or session.edited)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
 from retracker.media.track_files import stored_frame_size
-from retracker.results import TrackResult, read_tracks
+from retracker.results import TrackResult, read_dense_tracks
 from retracker.study.batch.states import ResultStates, State
 from retracker.study.project.listing import UNUSED, WorkDone
 from retracker.study.project.records import VideoRecord, edits_hash
@@ -59,7 +59,7 @@ class StudyVideo(NamedTuple):
         if self.analysis is not None:
             has_video = self.path != self.result and self.path.is_file()
             return self.analysis.tracks(self.path if has_video else None, min_confidence)
-        return read_tracks(self.result)
+        return read_dense_tracks(self.result)
 
     def frame_size(self) -> tuple[int, int] | None:
         """The size of the frames in which its tracks or its labels lie, if their files state it."""
