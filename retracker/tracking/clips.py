@@ -11,7 +11,6 @@ import torch
 from jaxtyping import Int
 from torch import Tensor
 
-from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
 from retracker.stages.frame import EncodedFrame
@@ -92,18 +91,9 @@ class ClipTracker:
         first, *others = blocks[:whole] + partial
         return first.map(lambda *parts: torch.cat(parts), *others)
 
-    def gains_from_encoding_ahead(self, chosen: Int[Tensor, " n"]) -> bool:
-        """Whether a CPU has threads to spare, and little else to do for these queries in each frame."""
-        model = self._tracker.model
-        return (
-            torch.get_num_threads() > 1
-            and self._tracker.dino_every == 1  # else a frame's encoding needs the earlier frames
-            and len(self._column[chosen].unique()) <= self._tracker.group_size
-            and next(model.parameters()).device.type == "cpu"
-            and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
-            and not has_large_layers(self._tracker.net)  # such layers share out all threads themselves
-            and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
-        )
+    def num_columns(self, chosen: Int[Tensor, " n"]) -> int:
+        """How many of these queries are tracked at once, at most."""
+        return len(self._column[chosen].unique())
 
 
 class KeyframeTracker(ClipTracker):

@@ -13,6 +13,7 @@ from torch import Tensor
 from retracker.geometry.coords import inside
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
+from retracker.stages.frame import EncodedFrame
 from retracker.tracking.journal import Journal
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import checked_mask
@@ -108,8 +109,10 @@ class CoverTracker:
             for piece in journal.appended(JOURNAL_NAME):
                 self._rows += piece["bytes"].numpy().data
 
-    def step(self, frame: Frame, time_s: float, cuts: Sequence[int]) -> FrameTracks:
-        """Track the next frame. ``cuts`` are those that were found up to it; its time may be NaN."""
+    def step(
+        self, frame: Frame, encoded: Frame | EncodedFrame, time_s: float, cuts: Sequence[int]
+    ) -> FrameTracks:
+        """Track the next frame, which may be ``encoded`` already. Its time is NaN if it is not known."""
         t, config = self.num_frames, self._tracker.config
         time_s = time_s if isfinite(time_s) else t / ASSUMED_FPS
         hides_at_cuts = config.cuts.enabled and config.visibility.report_threshold is None
@@ -119,7 +122,7 @@ class CoverTracker:
             self._retire((self._living.born < shot) | (time_s - self._living.covered_at > PATIENCE_S))
             self._seed(frame, time_s)
 
-        tracks = self._tracker.step(frame)
+        tracks = self._tracker.step(encoded)
         assert tracks.reason is not None
         is_cut_off = tracks.visible & (self._living.born < shot)
         reason = tracks.reason.masked_fill(is_cut_off, Reason.CUT)

@@ -18,6 +18,7 @@ import torch
 from jaxtyping import Bool, Int
 from torch import Tensor
 
+from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.media.sources import Frame, FrameSource
 from retracker.media.sparse_tracks import without_points
 from retracker.results import SparseResult, TrackResult
@@ -155,12 +156,8 @@ class Driver:
         clip = Clip(self.source, self.stop, self.tracker.config.cuts, self.journal)
         points = CoverTracker(self.tracker, cover, clip.size, self.journal)
         earlier = points.num_frames
-
-        def steps() -> Generator[Step]:
-            for t, frame in clip.forward(earlier):
-                tracks = points.step(frame, clip.times[t], clip.cuts)
-                yield Step(Activity.FORWARD, range(total or 0), t, frame, tracks)
-            self._end(clip)
+        ahead = self.source.repeatable and gains_from_encoding_ahead(self.tracker, cover.count)
+        steps = self._saving(self._covering(points, clip, ahead=ahead), 0)
 
         def result() -> SparseResult:
             rows = points.columns()
@@ -169,7 +166,7 @@ class Driver:
             video = without_points(clip.num_frames, **clip.description())
             return SparseResult(**rows, queries=queries, video=video)
 
-        return Steps(total=total, earlier=earlier, steps=self._saving(steps(), 0), result=result)
+        return Steps(total=total, earlier=earlier, steps=steps, result=result)
 
     def check(
         self, tracks: Tracks, keyframes: Keyframes, *, both_ways: bool = True, at_once: int | None = None
@@ -218,6 +215,27 @@ class Driver:
                 break
         self._end(clip)
 
+    def _covering(self, points: CoverTracker, clip: Clip, *, ahead: bool) -> Generator[Step]:
+        """One pass, from the frame that the points have reached."""
+        whole = range(self.source.declared() or 0)
+        read: dict[int, tuple[Frame, list[int]]] = {}  # with the cuts that were known then
+
+        def frames() -> Generator[tuple[int, Frame]]:
+            for t, frame in clip.forward(points.num_frames):
+                read[t] = frame, [cut for cut in clip.cuts if cut <= t]
+                yield t, frame
+
+        encoded: Generator[tuple[int, Frame | EncodedFrame]] = frames()
+        if ahead:
+            encoded = encode_ahead(
+                self.tracker.encode, frames(), {points.num_frames}, self.tracker.config.flow
+            )
+        with closing(encoded):
+            for t, given in encoded:
+                frame, cuts = read.pop(t)
+                yield Step(Activity.FORWARD, whole, t, frame, points.step(frame, given, clip.times[t], cuts))
+        self._end(clip)
+
     def _end(self, clip: Clip) -> None:
         if not clip.stopped:
             self.tracker.reset()  # its points need neither memory nor saving any more
@@ -238,7 +256,7 @@ class Driver:
         """Track some runs through the ``recorded`` frames, which the journal answers, and then the others."""
         points.begin(runs)
         encoded: Generator[tuple[int, Frame | EncodedFrame]] = (pair for pair in frames)
-        if ahead and points.gains_from_encoding_ahead(runs):
+        if ahead and gains_from_encoding_ahead(self.tracker, points.num_columns(runs)):
             births = set(points.runs.frame[runs].tolist())
             if any(t in recorded for t in births):
                 births.add(recorded[-1] + recorded.step)
@@ -266,6 +284,20 @@ class Driver:
                 yield step
                 if self.journal is not None:
                     self.journal.save_if_due()
+
+
+def gains_from_encoding_ahead(tracker: OnlineTracker, num_points: int) -> bool:
+    """Whether a CPU has threads to spare, and little else to do for so many points in each frame."""
+    model = tracker.model
+    return (
+        torch.get_num_threads() > 1
+        and tracker.dino_every == 1  # else a frame's encoding needs the earlier frames
+        and num_points <= tracker.group_size
+        and next(model.parameters()).device.type == "cpu"
+        and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
+        and not has_large_layers(tracker.net)  # such layers share out all threads themselves
+        and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
+    )
 
 
 def _replayed(recorded: range) -> Iterator[tuple[int, Frame]]:

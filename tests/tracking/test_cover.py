@@ -1,6 +1,6 @@
 """Points that seed themselves: where they begin, when they retire, and what becomes of a stopped run."""
 
-from itertools import count
+from itertools import chain, count, repeat
 
 import cv2
 import numpy as np
@@ -98,15 +98,21 @@ def test_the_past_does_not_see_the_future_and_an_iterator_will_do(model, covered
     assert torch.equal(shorter.xy, covered.xy[rows]) and torch.equal(shorter.point, covered.point[rows])
 
 
+def test_frames_that_are_encoded_ahead_give_the_same_rows(model, covered, monkeypatch):
+    monkeypatch.setattr("retracker.tracking.driver.gains_from_encoding_ahead", lambda *_: True)
+    monkeypatch.setattr(torch, "get_num_threads", lambda: 2)
+    result = retracker.track(model, pan(12), Cover(40), fps=10)
+    assert torch.equal(result.xy, covered.xy[covered.rows(0, 12)])
+
+
 def test_a_stopped_run_goes_on_with_the_same_rows(model, covered, tmp_path):
     def run(stop):
         source, journal = open_frames(pan(30), fps=10), Journal(tmp_path)
         steps = Driver(retracker.OnlineTracker(model), source, stop, journal).cover(Cover(40))
         return steps.earlier, steps.finish()
 
-    for num_frames in (7, 9):
-        calls = count()
-        run(lambda: next(calls) >= num_frames + 7 * (num_frames == 9))  # noqa: B023
+    for num_frames in (7, 16):
+        run(chain([0] * num_frames, repeat(1)).__next__)
     earlier, result = run(None)
     assert 7 < earlier < 30
     for name in ("t", "point", "xy", "visible", "confidence", "reason", "queries"):
@@ -165,7 +171,7 @@ def test_a_lost_point_retires_after_three_seconds(interval_s, last_frame):
     points = CoverTracker(Blinking(), Cover(10), (HEIGHT, WIDTH), None)
     frame = frame_of(pan(1)[0])
     for t in range(last_frame + 5):
-        answer = points.step(frame, t * interval_s, ())
+        answer = points.step(frame, frame, t * interval_s, ())
     rows = points.columns()
     assert rows["t"][rows["point"] == 0].max() == last_frame and answer.ids.tolist() == [*range(1, 11)]
 
