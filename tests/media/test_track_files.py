@@ -322,8 +322,8 @@ def test_an_npz_of_version_1_opens_and_one_of_a_later_version_is_refused(save):
     np.savez(path, **arrays)
     older = read_tracks(path)
     assert torch.equal(older.tracks, RESULT.tracks) and (older.predicted, older.individuals) == (None, None)
-    np.savez(path, **arrays, version=4)
-    with pytest.raises(ValueError, match=r"saved by a newer ReTracker \(version 4"):
+    np.savez(path, **arrays, version=5)
+    with pytest.raises(ValueError, match=r"saved by a newer ReTracker \(version 5"):
         read_tracks(path)
 
 
