@@ -166,6 +166,14 @@ def test_mirrored_similarities_are_those_of_the_mirrored_frame(choices):
     torch.testing.assert_close(actual, expected, atol=1e-4, rtol=0)
 
 
+def test_points_that_depend_on_each_other_are_not_replayed(net):
+    joint = deepcopy(net)
+    joint.refiner.independent_points = False
+    recipe = training.RefinerFit(**dict.fromkeys(training.RefinerFit.__dataclass_fields__))
+    with pytest.raises(ValueError, match="replays each track by itself"):
+        recipe(joint, None)
+
+
 def test_a_refiner_that_reads_more_than_is_recorded_is_refused(net, clip):
     class Peeking(Refiner):
         def forward(self, state, features, start):

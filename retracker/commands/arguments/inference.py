@@ -74,7 +74,7 @@ def _add_frames(parser: OneLineParser) -> None:
 def _add_batches(parser: OneLineParser) -> None:
     add = parser.add_argument
     add("--points-per-chunk", type=int, metavar="N", help="at most N points at a time (default: what fits)")
-    batch = "points that go through the network at once (default: on a GPU all that fit)"
+    batch = "points that go through the network at once (default: on a GPU all that fit; all that interact)"
     add("--group-size", type=int, metavar="N", help=batch)
 
 

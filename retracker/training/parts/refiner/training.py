@@ -58,6 +58,11 @@ class RefinerFit:
 
     def __call__(self, start: ReTracker, fitting: Fitting) -> ReTracker:
         """A copy of a tracker with another refiner. A stopped run makes its recordings anew."""
+        if not start.independent_points:
+            raise ValueError(
+                "part=refiner replays each track by itself, but this network does not state that its points "
+                "are independent; train it with +experiment=fine_tune"
+            )
         net = reconfigured(start, {}).requires_grad_(requires_grad=False)
         reference = deepcopy(net.refiner)
         steps = fitting.limited(self.training.steps)
