@@ -57,6 +57,7 @@ nav:
       - movement.md
       - napari.md
       - labels.md
+      - reconstruction.md
       - matching.md
   - Train: [dinov2.md, training.md, data.md, cluster.md, evaluation.md, self_training.md]
   - Understand: [method.md, architecture.md, extending.md, maintaining.md, model_card.md]

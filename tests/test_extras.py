@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 import torch
 from camera_files import write_dicom
+from rigid_scene import SIZE, moving_points
 
 from retracker import TrackResult
 from retracker.media.video import write_video
@@ -88,6 +89,22 @@ def test_tracks_are_written(run, tmp_path, package, name, start):
     )
     run(f"retracker.read_tracks('a.npz').save({name!r}, video='mouse1.mp4')")
     assert (tmp_path / name).read_bytes().startswith(start)
+
+
+def test_colmap_reconstructs_tracks_and_leaves_the_handling_of_sigterm_alone(run, tmp_path):
+    pytest.importorskip("pycolmap")
+    write_video(tmp_path / "walk.mp4", torch.zeros(12, 3, *SIZE, dtype=torch.uint8), 15)
+    moving_points(12).save(tmp_path / "a.npz")
+    is_registered = run(
+        "import os, signal",
+        "signal.signal(signal.SIGTERM, lambda *_: None)",
+        "retracker.read_tracks('a.npz').save('a_colmap', video='walk.mp4')",
+        "signal.raise_signal(signal.SIGTERM)",
+        "import pycolmap",
+        "[model] = pycolmap.incremental_mapping('a_colmap/database.db', 'a_colmap/images', '.').values()",
+        "print(model.num_reg_images() == len(os.listdir('a_colmap/images')))",
+    )
+    assert is_registered == "True"
 
 
 def test_poselib_verifies_matches(run):

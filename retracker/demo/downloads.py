@@ -19,6 +19,7 @@ from retracker.media.labels.records import Edges
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
+    FOLDERS,
     TRACK_FORMATS,
     is_installed,
     only_confident,
@@ -37,7 +38,11 @@ from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 # Downloads, the most common first.
-FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
+FORMATS = {
+    kind: TRACK_FORMATS[kind]
+    for kind in ("csv", "mp4", *TRACK_FORMATS)
+    if is_installed(kind) and kind not in FOLDERS
+}
 IN_PIXELS_ONLY = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
 INCOMPLETE = "This download is incomplete, and is named so. Track the rest, and download it again."
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them

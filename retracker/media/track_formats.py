@@ -27,10 +27,12 @@ _EXPORTS = (
     Export("blender", "_blender.py", "Blender"),
     Export("mp4", ".mp4", "video with the tracks (MP4)"),
     Export("rrd", ".rrd", "rerun", package=("rerun", "rerun-sdk")),
+    Export("colmap", "_colmap", "COLMAP", package=("pycolmap", "pycolmap")),
     Export("review", "_review.csv", "list of doubtful stretches"),
 )
 TRACK_FORMATS = MappingProxyType({export.kind: export for export in _EXPORTS})
-WITH_VIDEO = ("mp4", "rrd")  # formats that also hold the frames
+WITH_VIDEO = ("mp4", "rrd", "colmap")  # formats that also hold the frames
+FOLDERS = ("colmap",)  # formats that are a folder of files
 _TEXTS: dict[str, Callable[[VideoTracks, str], str]] = {  # given the video's name
     "aftereffects": compositing.after_effects,
     "jsx": compositing.after_effects_script,
@@ -52,6 +54,11 @@ def is_installed(kind: str) -> bool:
 def check_installed(kind: str) -> None:
     if (package := TRACK_FORMATS[kind].package) and not is_installed(kind):
         raise ValueError(f"--save {kind}: needs the package {package[1]} (pip install {package[1]})")
+
+
+def is_stored(path: Path, kind: str) -> bool:
+    """Whether there is a file at this path, or a folder if the format is one."""
+    return path.is_dir() if kind in FOLDERS else path.is_file()
 
 
 def write_tracks(

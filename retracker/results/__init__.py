@@ -70,7 +70,7 @@ class TrackResult(VideoTracks):
 
         Args:
             paths: The ending of each name selects its format, such as .npz, .csv, _deeplabcut.csv or .mp4.
-            video: The video that was tracked. Required for .mp4 and .rrd, which contain its frames.
+            video: The video that was tracked. Required for .mp4, .rrd and _colmap, which contain its frames.
             min_confidence: If above 0, DeepLabCut's file gets only visible positions that are so confident.
         """
         save_result(self, paths, video, min_confidence)

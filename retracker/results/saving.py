@@ -24,6 +24,7 @@ from retracker.media.track_formats import (
 from retracker.media.tracked_images import absolute
 from retracker.media.units import Motion
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
+from retracker.results.colmap import write_colmap
 from retracker.results.rendering import Overlay
 from retracker.results.review import write_stretches
 from retracker.results.tracked_frames import (
@@ -42,7 +43,7 @@ from retracker.visualize.drawing import rainbow
 from retracker.visualize.sparse import SparsePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-SPARSE_FORMATS = ("npz", "csv", "mp4")  # the others have a column for each point
+SPARSE_FORMATS = ("npz", "csv", "mp4", "colmap")  # the others have a column for each point
 
 
 def save_result(
@@ -89,12 +90,15 @@ def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only 
 ) -> None:
     """Write one of ``TRACK_FORMATS``; the result is ``as_stored`` in it.
 
-    Formats that contain frames decode ``source`` again and limit its longer side to ``max_size`` pixels.
+    Formats that contain frames decode ``source`` again. Drawings limit their longer side to ``max_size``.
     The ``motion`` of these tracks adds its columns to a .csv, its angles to an .mp4, and its fixed points.
     """
     if motion is not None:
         result = motion.tracks
-    if kind in WITH_VIDEO:
+    if kind == "colmap":
+        assert source is not None
+        write_colmap(path, result, source, progress)
+    elif kind in WITH_VIDEO:
         assert source is not None
         _save_with_frames(path, kind, result, source, max_size, motion, progress)
     elif isinstance(result, SparseTracks):

@@ -11,7 +11,7 @@ from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple(
-    "npz csv deeplabcut h5 slp aftereffects jsx nuke 3dequalizer blender mp4 rrd review".split()
+    "npz csv deeplabcut h5 slp aftereffects jsx nuke 3dequalizer blender mp4 rrd colmap review".split()
 )
 MATCH_FORMATS = ("npz", "png")
 COLOURS = ("point", "time", "confidence", "motion", "travel")

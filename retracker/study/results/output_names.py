@@ -12,7 +12,7 @@ from pathlib import Path
 from retracker.media.camera import source_name
 from retracker.media.files import folded, open_npz, seen_from, write_text
 from retracker.media.folders import is_result
-from retracker.media.track_formats import TRACK_FORMATS
+from retracker.media.track_formats import TRACK_FORMATS, is_stored
 from retracker.study.results.inputs import is_live
 
 MAX_FOLDERS = 3  # above a video, whose names may become part of its results'
@@ -124,8 +124,8 @@ def place_of(video: str) -> str:
 
 def owner_of(out: Path, name: str) -> str | None:
     """The place of the video whose results have this name; None if there are none, or they do not say."""
-    files = [out / f"{name}_tracks{kind.ending}" for kind in TRACK_FORMATS.values()]
-    files = [file for file in files if os.path.isfile(file)]
+    paths = {kind: out / f"{name}_tracks{export.ending}" for kind, export in TRACK_FORMATS.items()}
+    files = [path for kind, path in paths.items() if is_stored(path, kind)]
     if not files:
         return None
     with suppress(OSError, ValueError, LookupError, TypeError):

@@ -27,8 +27,9 @@ from retracker.media.files import (
     remove_partial_files,
     replacing,
 )
+from retracker.media.result_folders import files_of, remove_partial_folders
 from retracker.media.track_files import restate_video
-from retracker.media.track_formats import TRACK_FORMATS
+from retracker.media.track_formats import FOLDERS, TRACK_FORMATS, is_stored
 from retracker.media.tracked_images import INDEX_ENDING
 from retracker.shell import Stop, say
 from retracker.study.results import output_names
@@ -131,7 +132,7 @@ class ResultFiles:
             record = json.loads(self._record.read_bytes())
             self.tracked_as = self.tracked_as or record.get("tracked_as", record["source"])
             for kind, entry in record["files"].items() if record["version"] in READABLE_RECORDS else ():
-                if self.path(kind).is_file():
+                if self._has(kind):
                     self.written[kind] = Written(**entry | {"contents": self._contents(entry["contents"])})
             if self.written and (video := record.get("video")):
                 self._video = KnownVideo("", video["bytes"], str(video["sample"]), int(video["images"]))
@@ -153,9 +154,21 @@ class ResultFiles:
     def path(self, kind: str, name: str | None = None) -> Path:
         return self.request.out / f"{name or self.name}_tracks{ENDINGS[kind]}"
 
+    def _has(self, kind: str) -> bool:
+        return is_stored(self.path(kind), kind)
+
+    def _fingerprint(self, kind: str) -> str:
+        """Whatever is added to a folder, such as a reconstruction, makes it an edited one."""
+        try:
+            return fingerprint(files_of(self.path(kind)))
+        except FileNotFoundError:
+            if kind not in FOLDERS:
+                raise
+            return ""  # it has a link to nowhere
+
     def existing(self) -> list[str]:
         """The formats that have a file of this name, whoever wrote it."""
-        return [kind for kind in ENDINGS if self.path(kind).is_file()]
+        return [kind for kind in ENDINGS if self._has(kind)]
 
     def is_done(self, kind: str) -> bool:
         """Whether this run has finished that file, whatever a person has done to it since."""
@@ -208,7 +221,7 @@ class ResultFiles:
         """Whether a file is as a run or a study's review has left it."""
         if kind == "npz" and kind in self.written and self.review() is not None:
             return True
-        return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
+        return kind in self.written and self.written[kind].fingerprint == self._fingerprint(kind)
 
     def has_tracks(self) -> bool:
         """Whether the missing formats can be made from this run's arrays, without tracking again."""
@@ -222,7 +235,7 @@ class ResultFiles:
             return f"{self.name}_tracks is the result of another video"
         for kind in (*self.missing(), *self._of_other_frames):
             path = self.path(kind)
-            if not path.is_file() or self.is_unchanged(kind):
+            if not self._has(kind) or self.is_unchanged(kind):
                 continue
             if kind in self.written:
                 return f"{path} was edited"
@@ -234,7 +247,7 @@ class ResultFiles:
         """The formats whose present files hold, or may hold, something that these contents lack."""
         kept = list(self._of_other_frames)
         for kind in self.missing():
-            if kind in kept or not self.path(kind).is_file():
+            if kind in kept or not self._has(kind):
                 continue
             if not (
                 self.is_unchanged(kind) and (kind == INDEX or contents.covers(self.written[kind].contents))
@@ -328,7 +341,7 @@ class ResultFiles:
         with only_writer(self.request.out, self.name) if kind == "npz" else nullcontext():
             earlier = self.written.pop(kind, None)
             self._save_record()  # after a kill in between, the new file must not pass for an edited one
-            remove_partial_files(path)
+            remove_partial_folders(path) if kind in FOLDERS else remove_partial_files(path)
             try:
                 yield path
                 flush(path)
@@ -336,7 +349,7 @@ class ResultFiles:
                     unreviewed_path(path).unlink(missing_ok=True)
                 self.record(kind, contents)
             finally:
-                if kind not in self.written and earlier is not None and path.is_file():
+                if kind not in self.written and earlier is not None and self._has(kind):
                     self.written[kind] = earlier
                     self._save_record()
 
@@ -344,9 +357,7 @@ class ResultFiles:
         """Note a file that has just been written."""
         options = self._made_from.get(kind) or self._options(kind)
         self._video = self.request.known if self.request.known.has_contents else self.video
-        self.written[kind] = Written(
-            contents=contents, options=options, fingerprint=fingerprint([self.path(kind)])
-        )
+        self.written[kind] = Written(contents=contents, options=options, fingerprint=self._fingerprint(kind))
         self._save_record()
 
     def begin_converting(self) -> None:

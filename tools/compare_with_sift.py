@@ -1,0 +1,67 @@
+"""python tools/compare_with_sift.py FOLDER...: reconstruct from tracks, and from SIFT on the same keyframes.
+
+Each folder is one that ``retracker track --save colmap`` has written. It is not changed.
+"""
+
+import shutil
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from retracker.commands.arguments import OneLineParser
+from retracker.results.colmap import DATABASE, IMAGES, import_pycolmap
+from retracker.shell import say
+
+pycolmap = import_pycolmap()
+COLUMNS = "video", "matches", "registered", "points", "track length", "error, pixels", "s", "CPU s"
+ONE_THREAD = {"num_threads": 1}  # so that a run can be repeated
+
+
+def main() -> None:
+    parser = OneLineParser(description=__doc__)
+    parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER")
+    folders = parser.parse_args().folders
+    for folder in folders:
+        if not (folder / DATABASE).is_file():
+            parser.error(f"{folder}: has no {DATABASE}")
+    pycolmap.logging.minloglevel = pycolmap.logging.FATAL
+    say(" | ".join(COLUMNS))
+    for folder in folders:
+        for matches in ("tracks", "SIFT"):
+            name = folder.name.removesuffix("_tracks_colmap")
+            say(" | ".join([name, matches, *measure(folder, matches)]))
+
+
+def measure(folder: Path, matches: str) -> list[str]:
+    """The figures of the largest model. The times are the mapper's, with extracting and matching for SIFT."""
+    start_s, start_cpu_s = time.perf_counter(), time.process_time()
+    with TemporaryDirectory() as scratch:
+        database = Path(scratch, DATABASE)
+        if matches == "SIFT":
+            match_sift(database, folder / IMAGES)
+        else:
+            shutil.copyfile(folder / DATABASE, database)
+        models = pycolmap.incremental_mapping(
+            database, folder / IMAGES, scratch, ONE_THREAD | {"random_seed": 0}
+        )
+    model = max(models.values(), key=lambda one: one.num_reg_images(), default=pycolmap.Reconstruction())
+    return [
+        f"{model.num_reg_images()} of {len(list((folder / IMAGES).iterdir()))}",
+        f"{model.num_points3D()}",
+        f"{model.compute_mean_track_length():.1f}",
+        f"{model.compute_mean_reprojection_error():.2f}",
+        f"{time.perf_counter() - start_s:.0f}",
+        f"{time.process_time() - start_cpu_s:.0f}",
+    ]
+
+
+def match_sift(database: Path, images: Path) -> None:
+    """COLMAP's own features and sequential matching, with its defaults and one camera."""
+    pycolmap.extract_features(
+        database, images, camera_mode=pycolmap.CameraMode.SINGLE, extraction_options=ONE_THREAD
+    )
+    pycolmap.match_sequential(database, ONE_THREAD, verification_options={"ransac": {"random_seed": 0}})
+
+
+if __name__ == "__main__":
+    main()
