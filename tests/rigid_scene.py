@@ -22,11 +22,13 @@ def room(seed: int = 0, num_frames: int = 16, size: int = 256) -> Scene:
 
 
 def moving_points(num_frames: int, num_points: int = 150) -> TrackResult:
-    """The exact tracks of a cloud of points in frames of ``SIZE``, while the camera moves to the right."""
-    unit = torch.rand(num_points, 3, generator=torch.Generator().manual_seed(0))
+    """The tracks of a cloud of points in frames of ``SIZE``, while the camera moves to the right."""
+    generator = torch.Generator().manual_seed(0)
+    unit = torch.rand(num_points, 3, generator=generator)
     cloud = unit * torch.tensor([2.0, 2.0, 3.0]) + torch.tensor([-1.0, -1.0, 4.0])
     centres = (torch.arange(num_frames) - 6)[:, None] * torch.tensor([0.13, 0.0, 0.0])
     seen = cloud - centres[:, None]
     tracks = 100 * seen[..., :2] / seen[..., 2:] + torch.tensor(SIZE[::-1]) / 2
+    tracks += 0.05 * torch.randn(tracks.shape, generator=generator)  # COLMAP's mapper crashes on exact ones
     ones = torch.ones(num_frames, num_points)
     return TrackResult(tracks=tracks, visible=ones > 0, confidence=ones, size=SIZE)

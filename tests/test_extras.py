@@ -101,8 +101,9 @@ def test_colmap_reconstructs_tracks_and_leaves_the_handling_of_sigterm_alone(run
         "retracker.read_tracks('a.npz').save('a_colmap', video='walk.mp4')",
         "signal.raise_signal(signal.SIGTERM)",
         "import pycolmap",
-        "[model] = pycolmap.incremental_mapping('a_colmap/database.db', 'a_colmap/images', '.').values()",
-        "print(model.num_reg_images() == len(os.listdir('a_colmap/images')))",
+        "options = {'random_seed': 0, 'num_threads': 1}",
+        "models = pycolmap.incremental_mapping('a_colmap/database.db', 'a_colmap/images', '.', options)",
+        "print(max(model.num_reg_images() for model in models.values()) == len(os.listdir('a_colmap/images')))",
     )
     assert is_registered == "True"
 

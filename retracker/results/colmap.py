@@ -5,6 +5,7 @@ import importlib
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from copy import copy
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -25,7 +26,6 @@ DATABASE, IMAGES, TABLE = "database.db", "images", "keyframes.csv"
 MIN_KEYFRAMES = 3  # COLMAP's mapper ignores points that only two images show
 PAIR_STEPS = tuple(2**power for power in range(10))  # in keyframes, as in COLMAP's sequential matching
 JPEG_QUALITY = 95
-DITHER = 1e-3  # pixels, far below any tracker's error
 
 
 def write_colmap(
@@ -132,10 +132,12 @@ def _add_image(pycolmap: ModuleType, database: Any, name: str, camera_id: int, r
 
 def _verify(pycolmap: ModuleType, camera: Any, view0: View, view1: View, matches: np.ndarray) -> Any:
     """Let COLMAP find the geometry of two views, and the matches that fit it."""
-    # The solver of pycolmap 4.2.1 crashes the process if points move along exactly parallel lines.
-    xy1 = view1.xy + np.random.default_rng(0).normal(0, DITHER, view1.xy.shape)
+    # For two images of one camera, pycolmap 4.2.1 has a solver that crashes the process if points move in
+    # parallel. As images of two cameras, they are verified by their fundamental matrix.
+    other = copy(camera)
+    other.camera_id += 1
     options = pycolmap.TwoViewGeometryOptions(ransac={"random_seed": 0})
-    return pycolmap.estimate_two_view_geometry(camera, view0.xy, camera, xy1, matches, options)
+    return pycolmap.estimate_two_view_geometry(camera, view0.xy, other, view1.xy, matches, options)
 
 
 def _earlier_matches(keyframes: Sequence[View], n: int) -> Iterator[tuple[int, np.ndarray]]:

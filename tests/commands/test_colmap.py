@@ -27,6 +27,7 @@ FOLDER = Path("out/walk_tracks_colmap")
 NUM_FRAMES = 12
 # Each frame has a grey level of its own.
 FRAMES = (20 * torch.arange(NUM_FRAMES, dtype=torch.uint8))[:, None, None, None].expand(-1, 3, *SIZE)
+WALK = moving_points(NUM_FRAMES)
 
 
 @pytest.fixture
@@ -38,13 +39,12 @@ def pycolmap(tmp_path, monkeypatch):
 
 @pytest.fixture
 def track(run, pycolmap, monkeypatch):  # noqa: ARG001 -- it is needed
-    """Run the command with exact tracks, since the small net follows nothing."""
+    """Run the command with given tracks, since the small net follows nothing."""
 
     def tracked(_args, _model, source, *_):
         frames = torch.tensor([source.window.number(t) for t in range(source.declared())])
-        whole = moving_points(NUM_FRAMES)
-        rows = {name: getattr(whole, name)[frames] for name in ("tracks", "visible", "confidence")}
-        return replace(whole, **rows, frames=frames)
+        rows = {name: getattr(WALK, name)[frames] for name in ("tracks", "visible", "confidence")}
+        return replace(WALK, **rows, frames=frames)
 
     monkeypatch.setattr("retracker.study.batch.one_video.run_tracker", tracked)
     write_video("walk.mp4", FRAMES, fps=8)
@@ -98,10 +98,11 @@ def test_colmaps_own_features_have_our_pixel_convention(pycolmap):
 def test_the_keypoints_are_the_visible_positions_in_the_images(pycolmap, degrees, aspect):
     with av.open("walk.mp4", "w") as container:
         stream = container.add_stream("libx264", rate=8)
-        stream.height, stream.width = SIZE[::-1] if degrees else SIZE
+        stored = SIZE[::-1] if degrees else SIZE
+        stream.codec_context.height, stream.codec_context.width = stored
         stream.set_display_rotation(degrees)
         stream.codec_context.sample_aspect_ratio = Fraction(aspect)
-        black = av.VideoFrame.from_ndarray(np.zeros((stream.height, stream.width, 3), np.uint8))
+        black = av.VideoFrame.from_ndarray(np.zeros((*stored, 3), np.uint8))
         for frame in [*[black] * NUM_FRAMES, None]:
             container.mux(stream.encode(frame))
     result = moving_points(NUM_FRAMES)
@@ -139,6 +140,7 @@ def test_a_keyframe_follows_motion_or_comes_before_a_loss_of_points(step_px, exp
 
 
 def test_the_pairs_grow_no_faster_than_the_video(pycolmap, monkeypatch):
+    """These points also move exactly in parallel, on which one of pycolmap's solvers crashes."""
     monkeypatch.setattr(SparseTracks, "in_columns", None)
     video = torch.zeros(1, 3, 100, 300, dtype=torch.uint8).expand(120, -1, -1, -1)
     retracker.SparseResult(**vars(sliding(120, 6, life=40, count=40))).save("long_colmap", video=video)
@@ -153,12 +155,12 @@ def test_the_pairs_grow_no_faster_than_the_video(pycolmap, monkeypatch):
     [
         (moving_points(NUM_FRAMES, num_points=14), "at least 15 visible points"),
         (moving_points(2), "at least 3 keyframes"),
-        (retracker.SparseResult(**vars(sliding(NUM_FRAMES, 0))), "move only enough for 2"),
+        (replace(WALK, tracks=WALK.tracks[[0] * NUM_FRAMES]), "move only enough for 2"),
         (retracker.SparseResult(**vars(sliding(NUM_FRAMES, 0, life=1))), "no two keyframes"),
     ],
 )
 def test_too_little_for_a_reconstruction_is_refused_and_leaves_the_earlier_folder(result, cause):
-    moving_points(NUM_FRAMES).save("walk_colmap", video=FRAMES)
+    WALK.save("walk_colmap", video=FRAMES)
     with pytest.raises(ValueError, match=cause):
         result.save("walk_colmap", video=FRAMES)
     assert keyframes_in(Path("walk_colmap"))[-1] == NUM_FRAMES - 1
@@ -167,12 +169,12 @@ def test_too_little_for_a_reconstruction_is_refused_and_leaves_the_earlier_folde
 
 @pytest.mark.usefixtures("pycolmap")
 def test_saving_again_replaces_all_images_but_no_reconstruction():
-    moving_points(NUM_FRAMES).save("walk_colmap", video=FRAMES)
+    WALK.save("walk_colmap", video=FRAMES)
     moving_points(6).save("walk_colmap", video=FRAMES)
     assert keyframes_in(Path("walk_colmap"))[-1] == 5
     Path("walk_colmap/points3D.bin").write_text("mine")
     with pytest.raises(ValueError, match=r"would delete .*points3D\.bin"):
-        moving_points(NUM_FRAMES).save("walk_colmap", video=FRAMES)
+        WALK.save("walk_colmap", video=FRAMES)
     assert keyframes_in(Path("walk_colmap"))[-1] == 5
 
 
