@@ -7,13 +7,15 @@ import shutil
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 from retracker.commands.arguments import OneLineParser
 from retracker.results.colmap import DATABASE, IMAGES, import_pycolmap
 from retracker.shell import say
 
 pycolmap = import_pycolmap()
-COLUMNS = "video", "matches", "registered", "points", "track length", "error, pixels", "s", "CPU s"
+COLUMNS = "video", "matches", "tries", "registered", "points", "track length", "error, pixels", "s", "CPU s"
+MAX_TRIES = 3  # of the mapper, which fails by chance if its first pair gives a wrong focal length
 ONE_THREAD = {"num_threads": 1}  # so that a run can be repeated
 
 
@@ -34,6 +36,7 @@ def main() -> None:
 
 def measure(folder: Path, matches: str) -> list[str]:
     """The figures of the largest model. The times are the mapper's, with extracting and matching for SIFT."""
+    num_keyframes = len(list((folder / IMAGES).iterdir()))
     start_s, start_cpu_s = time.perf_counter(), time.process_time()
     with TemporaryDirectory() as scratch:
         database = Path(scratch, DATABASE)
@@ -41,18 +44,28 @@ def measure(folder: Path, matches: str) -> list[str]:
             match_sift(database, folder / IMAGES)
         else:
             shutil.copyfile(folder / DATABASE, database)
-        models = pycolmap.incremental_mapping(
-            database, folder / IMAGES, scratch, ONE_THREAD | {"random_seed": 0}
-        )
-    model = max(models.values(), key=lambda one: one.num_reg_images(), default=pycolmap.Reconstruction())
+        models = []
+        for seed in range(MAX_TRIES):
+            models.append(reconstruct(database, folder / IMAGES, seed))
+            if models[-1].num_reg_images() == num_keyframes:
+                break
+    model = max(models, key=lambda one: one.num_reg_images())
     return [
-        f"{model.num_reg_images()} of {len(list((folder / IMAGES).iterdir()))}",
+        f"{len(models)}",
+        f"{model.num_reg_images()} of {num_keyframes}",
         f"{model.num_points3D()}",
         f"{model.compute_mean_track_length():.1f}",
         f"{model.compute_mean_reprojection_error():.2f}",
         f"{time.perf_counter() - start_s:.0f}",
         f"{time.process_time() - start_cpu_s:.0f}",
     ]
+
+
+def reconstruct(database: Path, images: Path, seed: int) -> Any:
+    """The largest of the mapper's models, or an empty one."""
+    with TemporaryDirectory() as scratch:
+        models = pycolmap.incremental_mapping(database, images, scratch, ONE_THREAD | {"random_seed": seed})
+    return max(models.values(), key=lambda one: one.num_reg_images(), default=pycolmap.Reconstruction())
 
 
 def match_sift(database: Path, images: Path) -> None:

@@ -26,6 +26,9 @@ DATABASE, IMAGES, TABLE = "database.db", "images", "keyframes.csv"
 MIN_KEYFRAMES = 3  # COLMAP's mapper ignores points that only two images show
 PAIR_STEPS = tuple(2**power for power in range(10))  # in keyframes, as in COLMAP's sequential matching
 JPEG_QUALITY = 95
+# A match may lie this share of the longer side from its epipolar line, but within these limits in pixels.
+# The upper one is COLMAP's, which is meant for photographs, and lets drifted tracks pass in a small video.
+MAX_ERROR, MAX_ERROR_LIMITS = 0.002, (1.0, 4.0)
 
 
 def write_colmap(
@@ -136,7 +139,8 @@ def _verify(pycolmap: ModuleType, camera: Any, view0: View, view1: View, matches
     # parallel. As images of two cameras, they are verified by their fundamental matrix.
     other = copy(camera)
     other.camera_id += 1
-    options = pycolmap.TwoViewGeometryOptions(ransac={"random_seed": 0})
+    max_error = float(np.clip(MAX_ERROR * max(camera.width, camera.height), *MAX_ERROR_LIMITS))
+    options = pycolmap.TwoViewGeometryOptions(ransac={"random_seed": 0, "max_error": max_error})
     return pycolmap.estimate_two_view_geometry(camera, view0.xy, other, view1.xy, matches, options)
 
 
