@@ -173,3 +173,21 @@ deeplabcut:
     - [a mouse seen from all sides, "5.8", "31 / 4", "54"]
     - [a tongue in ultrasound, "6.5", "57 / 1", "69"]
     - ["a tongue in ultrasound, with the full schedule", "78", "51 / 1", "65"]
+
+reconstruction:
+  method: >-
+    retracker track VIDEO --cover 300 --stride 2 --max-frames 60 --save npz,colmap with tiny, then python tools/compare_with_sift.py
+    on the five folders in one run, with pycolmap 4.2.1; the videos are air_city, air_hall, dashcam_suburb_1, path_max and turn_elf
+  machine: one thread on two shared cores of an AMD EPYC
+  columns: [video, matches, keyframes registered, 3-D points, mean track length, reprojection error in pixels, CPU seconds]
+  rows:
+    - [drone around towers, tracks, 8 of 8, 272, 6.6, 0.37, 0.5 or less]
+    - ["", SIFT, 8 of 8, "2,140", 5.0, 0.26, 9]
+    - [drone around a building, tracks, 9 of 9, 294, 7.1, 0.64, 2]
+    - ["", SIFT, 3 of 9, 927, 2.5, 0.34, 19]
+    - [dashboard camera, tracks, 16 of 16, 333, 5.5, 1.21, 3]
+    - ["", SIFT, 16 of 16, 637, 4.4, 0.88, 8]
+    - [walk with a wide lens, tracks, 13 of 13, 404, 5.8, 0.68, 2]
+    - ["", SIFT, 2 of 13, 241, 2.0, 0.40, 14]
+    - [around a figurine, tracks, 16 of 16, 375, 11.8, 0.52, 3]
+    - ["", SIFT, 16 of 16, "4,535", 7.7, 0.48, 32]

@@ -103,7 +103,7 @@ def test_colmap_reconstructs_tracks_and_leaves_the_handling_of_sigterm_alone(run
         "import pycolmap",
         "options = {'random_seed': 0, 'num_threads': 1}",
         "models = pycolmap.incremental_mapping('a_colmap/database.db', 'a_colmap/images', '.', options)",
-        "print(max(model.num_reg_images() for model in models.values()) == len(os.listdir('a_colmap/images')))",
+        "print(max(one.num_reg_images() for one in models.values()) == len(os.listdir('a_colmap/images')))",
     )
     assert is_registered == "True"
 

@@ -17,11 +17,13 @@ from rigid_scene import SIZE, moving_points, room
 
 import retracker
 from retracker.data.synthetic.scene import render_frames
+from retracker.media.camera import open_camera
 from retracker.media.image import write_image
 from retracker.media.sparse_tracks import SparseTracks, without_points
 from retracker.media.video import write_video
 from retracker.results.colmap import import_pycolmap
 from retracker.results.views import choose_keyframes
+from retracker.tracking.live import FrameGrabber
 
 FOLDER = Path("out/walk_tracks_colmap")
 NUM_FRAMES = 12
@@ -184,6 +186,19 @@ def test_a_folder_of_frames_keeps_its_numbers_with_a_start_and_a_stride(track):
     assert track("--start 3 --stride 2", video="walk") == 0
     numbers = keyframes_in(FOLDER)
     assert (numbers[0], numbers[-1]) == (3, 11) and all((b - a) % 2 == 0 for a, b in pairwise(numbers))
+
+
+def test_a_cameras_keyframes_come_from_its_recording(track, monkeypatch):
+    def tracked(_args, _model, source, *_):
+        return moving_points(len(list(source.timed())))
+
+    monkeypatch.setattr("retracker.study.batch.one_video.run_tracker", tracked)
+    monkeypatch.setattr("retracker.study.batch.live_source.open_camera", lambda _: open_camera("walk.mp4"))
+    monkeypatch.setattr(
+        FrameGrabber, "latest", lambda _: ((frame, t / 8, 0) for t, frame in enumerate(FRAMES))
+    )
+    assert track(video="0") == 0
+    assert keyframes_in(Path("out/camera0_tracks_colmap"))[-1] == NUM_FRAMES - 1
 
 
 def test_a_folder_is_replaced_or_moved_aside_as_a_whole(track, capsys):
