@@ -3,8 +3,9 @@
 import csv
 import importlib
 import signal
+import sqlite3
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from copy import copy
 from pathlib import Path
 from types import ModuleType
@@ -121,6 +122,9 @@ def _write_database(
                 is_verified |= len(geometry.inlier_matches) >= MIN_MATCHES
     if not is_verified:
         raise ValueError(f"COLMAP finds no two keyframes that share {MIN_MATCHES} points of a rigid scene")
+    # COLMAP 3 cannot open a database with this empty table of COLMAP 4, and each version adds its own.
+    with closing(sqlite3.connect(folder / DATABASE)) as connection:
+        connection.execute("DROP TABLE IF EXISTS pose_priors")
 
 
 def _add_image(pycolmap: ModuleType, database: Any, name: str, camera_id: int, rig_id: int) -> int:

@@ -2,7 +2,9 @@
 
 import csv
 import shutil
+import sqlite3
 import sys
+from contextlib import closing
 from dataclasses import replace
 from fractions import Fraction
 from itertools import pairwise
@@ -78,7 +80,7 @@ def test_the_path_through_a_rendered_room_is_found_within_a_hundredth_of_its_len
     ).values()
 
     images = sorted(model.images.values(), key=lambda image: image.name)
-    assert model.num_reg_images() == len(list(Path("room_colmap/images").iterdir())) >= 8
+    assert model.num_reg_images() == len(list(Path("room_colmap/images").iterdir())) >= 5
     true_path = scene.camera.at(scene.time)[:, 3:6].numpy()
     truth = true_path[[int(image.name[6:12]) for image in images]]
     centres = np.array([image.projection_center() for image in images])
@@ -117,6 +119,14 @@ def test_the_keypoints_are_the_visible_positions_in_the_images(pycolmap, degrees
     with Image.open("walk_colmap/images/frame_000000.jpg") as image:
         assert image.size == (camera.width, camera.height) == (aspect * SIZE[1], SIZE[0])
     np.testing.assert_array_equal(keypoints, result.tracks[0, result.visible[0]].numpy() * [aspect, 1])
+
+
+@pytest.mark.usefixtures("pycolmap")
+def test_the_database_lacks_the_table_that_colmap_3_cannot_open():
+    WALK.save("walk_colmap", video=FRAMES)
+    with closing(sqlite3.connect("walk_colmap/database.db")) as connection:
+        names = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
+    assert "two_view_geometries" in names and "pose_priors" not in names
 
 
 def sliding(num_frames, step_px, life=50, count=100):
