@@ -35,7 +35,7 @@ class CoTrackerPredictor(nn.Module):
       index to query that pixel.
     * ``model`` is a network or anything that ``retracker.load`` accepts; CoTracker's weights cannot be
       loaded. ``offline``, ``v2`` and ``window_len`` are ignored, since ReTracker has no sliding window.
-    * A track depends neither on later frames nor on other points, so no support grid is added.
+    * No support grid is added: with the packaged models, no track depends on other points or later frames.
     * Before its query frame, a point stays at its query position and is not visible, unless
       ``backward_tracking`` is set. CoTracker extrapolates instead.
     * The dense mode (neither queries nor a grid) tracks the centre of every pixel, in row-major order.
@@ -92,8 +92,9 @@ class CoTrackerPredictor(nn.Module):
         tables = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
         framed = [_FramedQueries(table, size) for table in tables]
         clips = video if _has_small_floats(video) else _as_uint8(video)
+        at_once = POINTS_AT_ONCE if self.model.independent_points else None
         results = [
-            track(self.model, clip, points.table, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
+            track(self.model, clip, points.table, backward=backward_tracking, points_per_chunk=at_once)
             for clip, points in zip(clips, framed, strict=True)
         ]
         return _batch(results, framed, video.device)
@@ -148,7 +149,7 @@ class CoTrackerOnlinePredictor(nn.Module):
             queries: The points to track as (t, x, y), (B, N, 3). Each is tracked from its frame t on.
             grid_size: Number of grid points per side, if there are no queries.
             grid_query_frame: The frame in which the grid is queried.
-            add_support_grid: Ignored, since tracks do not depend on other points.
+            add_support_grid: Ignored, since tracks of the packaged models do not depend on other points.
 
         Returns:
             Positions (B, F, N, 2) and visibility (B, F, N) in all F frames so far; (None, None) in the first

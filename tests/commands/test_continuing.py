@@ -44,10 +44,10 @@ def steps(monkeypatch):
     counter = Mock(at={}, done=0)
     step = OnlineTracker.step
 
-    def counted(tracker, frame):
+    def counted(tracker, *arguments):
         counter.at.pop(counter.done + 1, lambda: None)()
         counter.done += 1
-        return step(tracker, frame)
+        return step(tracker, *arguments)
 
     monkeypatch.setattr(OnlineTracker, "step", counted)
     return counter
