@@ -1,13 +1,17 @@
-"""``retracker track --cover``: its options."""
+"""``retracker track --cover``: its options, and its run."""
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource
-from retracker.study.batch import measuring
+from retracker.results import SparseResult
+from retracker.shell import Stop
+from retracker.study.batch import measuring, points
 from retracker.study.batch.options import TrackOptions
 from retracker.tracking.cover import Cover
+from retracker.tracking.driver import Driver
+from retracker.tracking.journal import Journal
 
 NOT_FOR_COVER = ("spacing", "grid_frame", "names", "min_distance", "backward", "check", "points_per_chunk")
 
@@ -25,6 +29,24 @@ def chosen_cover(args: TrackOptions, count: int, source: FrameSource) -> Cover:
     cover = Cover(count, None if args.mask is None else read_mask(args.mask))
     cover.region(source.size())
     return cover
+
+
+def run(
+    args: TrackOptions,
+    model: nn.Module,
+    source: FrameSource,
+    cover: Cover,
+    stop: Stop,
+    journal: Journal | None,
+) -> SparseResult:
+    """Cover the source's window; the result's queries are numbered as in the whole video."""
+    with points.precision(args, model):
+        steps = Driver(points.online_tracker(args, model), source, stop, journal).cover(cover)
+        with points.tracking_bar(source, steps.total, steps.earlier, points.COMPILING) as progress:
+            result = steps.finish(progress)
+    assert result.queries is not None
+    result.queries[:, 0] = source.window.start + result.queries[:, 0] * source.window.stride
+    return result
 
 
 def tensors_of(cover: Cover) -> dict[str, Tensor]:

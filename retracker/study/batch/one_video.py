@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -46,7 +46,6 @@ from retracker.study.results.result_files import (
     stills_hash,
 )
 from retracker.tracking.cover import Cover
-from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.memory import check_room, free_memory
@@ -56,7 +55,6 @@ from retracker.types import VideoTracks
 MAX_PRINTED = 8  # cuts, and contradictions
 DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
 HIDDEN_AT_CUTS = "points are hidden until they are confidently re-detected"
-COMPILING = "the first run compiles for a while"
 
 
 Result = TrackResult | SparseResult
@@ -256,22 +254,18 @@ def run_tracker(
 ) -> Result:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     if isinstance(queries, Detector):
-        found = detecting.run(args, model, source, queries, stop, journal)
-        if found.keyframes is not None:
-            found.keyframes[:, 1] = source.window.start + found.keyframes[:, 1] * source.window.stride
-        return in_whole_video(found, source.window)
+        result = detecting.run(args, model, source, queries, stop, journal)
+        if result.keyframes is not None:
+            result.keyframes[:, 1] = source.window.start + result.keyframes[:, 1] * source.window.stride
+        return in_whole_video(result, source.window)
+    if isinstance(queries, Cover):
+        covered = covering.run(args, model, source, queries, stop, journal)
+        return replace(covered, video=in_whole_video(covered.video, source.window))
     with points.precision(args, model):
-        steps: Steps[Any]
-        if isinstance(queries, Cover):
-            steps = Driver(points.online_tracker(args, model), source, stop, journal).cover(queries)
-        else:
-            steps = points.prepare(args, model, source, queries, names, stop, journal)
-        with points.tracking_bar(source, steps.total, steps.earlier, COMPILING) as progress:
+        steps = points.prepare(args, model, source, queries, names, stop, journal)
+        with points.tracking_bar(source, steps.total, steps.earlier, points.COMPILING) as progress:
             result = steps.finish(progress)
     window = source.window
-    if isinstance(queries, Cover):
-        result.queries[:, 0] = window.start + result.queries[:, 0] * window.stride
-        return replace(result, video=in_whole_video(result.video, window))
     renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
     given = None if result.keyframes is None else renumbered.table()
     result = names.given_to(result)

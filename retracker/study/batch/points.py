@@ -26,6 +26,7 @@ from retracker.tracking.passes import passes_of, plan_passes
 from retracker.tracking.queries import parse_queries
 
 DRAWING_BYTES = 10_000  # of one point with its trail
+COMPILING = "the first run compiles for a while"
 
 
 def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
