@@ -166,9 +166,8 @@ def compare_causes(a: Run, b: Run, samples: int, seed: int) -> dict[str, dict[st
     changes = {}
     for cause in Cause:
         in_a, in_b = np.zeros((2, len(names)), ITEM)
-        for table, run, total in zip(
-            (in_a, in_b), (a, b), totals, strict=True
-        ):  # so that their mean is the share
+        for table, run, total in zip((in_a, in_b), (a, b), totals, strict=True):
+            # Scaled so that the mean of the videos is the share of all positions.
             table["value"] = [len(names) * run.causes[name][cause.key] / total for name in names]
         difference = paired_bootstrap(in_a, in_b, samples, seed)
         changes[cause.key] = {

@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -34,12 +35,13 @@ from retracker.benchmarks.watched import STRETCH, read_frames
 from retracker.media.video import write_video
 from retracker.types import VideoSample
 from retracker.visualize.curves import clean_axes, write_figure
+from retracker.visualize.drawing import DISTINCT
 from retracker.visualize.panels import SideBySide
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
 COLOURS = ("#bbe3c5", "#c2410c", "#eab308", "#1d4ed8", "#7e22ce", "#94a3b8")  # of each cause
 SIZE = (8.4, 4.2)  # inches
-DRAWN_POINTS = 8  # with more, the lines of the errors hide each other
+POINT_COLOURS = DISTINCT[1:9]  # not the first, which is red like the lines of the errors
 COARSE, START = ("coarse", "coarse match"), ("start", "start of refinement")  # field of ``Stages``, and title
 REFINED, REDETECTED = ("refined", "refined"), ("redetected", "after patches and re-detection")
 SHOWN_STAGES = MappingProxyType(
@@ -66,7 +68,7 @@ def write_diagnosis(evaluation: Evaluation, videos: Mapping[str, Diagnosis]) -> 
         ("by_time", total["by_time"], TIMES, "time since the query (frames)"),
     ):
         named = {bin_name(int(start), starts): counts for start, counts in bins.items()}
-        title = f"{benchmark.title}: what became of the visible positions"
+        title = f"What became of the visible positions ({benchmark.name})"
         yield write_figure(folder / f"{name}.png", title, SIZE, partial(draw_shares, named, axis))
 
     worst = worst_videos(videos)
@@ -118,12 +120,14 @@ def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], caus
     frames = range(start, start + length)
     rows = slice(frames.start, frames.stop)
     counts, points = hit[rows].sum(0).sort(descending=True, stable=True)
-    points = points[counts > 0][:DRAWN_POINTS]
-    zoom, anchors = readable_zoom(item.video.shape[-2]), item.queries.xy[points]
+    points = points[counts > 0][: len(POINT_COLOURS)]
+    zoom = readable_zoom(item.video.shape[-2])
 
     def painter(xy: Tensor, visible: Tensor, drawn: Tensor, **style: Any) -> TrackPainter:
         shown = xy.where(drawn[..., None], torch.nan)[rows, points], (visible & drawn)[rows, points]
-        return TrackPainter(*shown, style=TrackStyle(zoom=zoom, **style), anchors=anchors, ids=points)
+        drawing = TrackPainter(*shown, style=TrackStyle(zoom=zoom, **style), ids=points)
+        drawing.scene = replace(drawing.scene, colours=np.array(POINT_COLOURS[: len(points)], float))
+        return drawing
 
     stages = answer.stages
     assert stages is not None

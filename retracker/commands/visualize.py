@@ -156,7 +156,7 @@ def comparable(stored: Mapping[Path, VideoTracks | SparseResult]) -> dict[Path, 
     """The files' tracks in columns. Raises ValueError if they are not of the same points and frames."""
     paths = list(stored)
     results = {
-        path: one.in_columns() if isinstance(one, SparseResult) else evenly_spaced(one)
+        path: one.dense() if isinstance(one, SparseResult) else evenly_spaced(one)
         for path, one in stored.items()
     }
     first = results[paths[0]]

@@ -58,7 +58,8 @@ class SparseTracks:
         if len(span) * len(ids) > MAX_ENTRIES:
             raise ValueError(
                 f"{len(ids):,} points in {len(span):,} frames are too many for an array of all their "
-                f"positions, which holds at most {MAX_ENTRIES:,}; take fewer frames at a time"
+                f"positions, which holds at most {MAX_ENTRIES:,}; track fewer frames with --start and --end, "
+                "or take some with dense(start, stop) in Python"
             )
 
         def spread(values: Tensor, missing: float) -> Tensor:

@@ -117,9 +117,11 @@ class CoverTracker:
         time_s = time_s if isfinite(time_s) else t / ASSUMED_FPS
         hides_at_cuts = config.cuts.enabled and config.visibility.report_threshold is None
         shot = cuts[-1] if cuts and hides_at_cuts else 0
-        may_be_flash = shot > 0 and t - shot < config.cuts.flash_frames  # the last shot may still come back
+        is_earlier = self._living.born < shot
+        may_be_flash = bool(is_earlier.any()) and t - shot < config.cuts.flash_frames  # they may come back
         if not may_be_flash:
-            self._retire((self._living.born < shot) | (time_s - self._living.covered_at > PATIENCE_S))
+            is_lost = self._living.lost_frames > GRACE_FRAMES
+            self._retire(is_earlier | (is_lost & (time_s - self._living.covered_at > PATIENCE_S)))
             self._seed(frame, time_s)
 
         tracks = self._tracker.step(encoded)

@@ -5,6 +5,7 @@ only tell it from other runs of that name, seed and network. Where and how fast 
 """
 
 import logging
+import os
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -22,6 +23,7 @@ from retracker.checkpoint.files import newest_valid, steps_of
 from retracker.checkpoint.pretrained import enumerate_names, read_torch
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import quoted, to_dict
+from retracker.launch import processes
 from retracker.media.files import entries, exists, write_text
 from retracker.overrides import is_within
 from retracker.targets import with_current_targets
@@ -76,15 +78,19 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
 
 
 def runs_like(config: Mapping, parent: Path) -> Iterator[EarlierRun]:
-    """The runs of this seed and network, by their number of other settings, and then the newest first.
+    """The runs of this seed, network and starting weights, the nearest first.
 
     One without checkpoints counts only if it has these very settings: the command then begins it again.
     """
     runs = [EarlierRun(folder, config) for folder in entries(parent) if folder.is_dir()]
     runs = [run for run in runs if run.has_checkpoints or (run.config and not run.changed)]
-    for run in sorted(runs, key=lambda run: (len(run.changed), not run.has_checkpoints, -run.last_active)):
+    for run in sorted(runs, key=lambda run: run.distance):
         if "seed" in run.changed:
             run.pass_over(f"it has the seed {run.changed['seed'][0]}")
+        elif all(run.changed.get("ckpt", [None])):
+            run.pass_over(f"it began with the weights {run.changed['ckpt'][0]}")
+        elif run.changed and run.is_trained_by_another_command():
+            run.pass_over("it has other settings, and is still being trained")
         elif keys := run.network_differences():
             run.pass_over(f"the model differs from it in {enumerate_names(keys)}")
         else:
@@ -133,8 +139,30 @@ class EarlierRun:
         """Whether the present command would find nothing left to do in it."""
         if self.record is None or self.record["status"] != "finished":
             return False
-        limit = self.wanted["trainer"]["max_steps"]
-        return 0 <= limit <= self.record["steps"] and not lacks_tracker(self.record, self.folder)
+        steps, limit = self.record["steps"], self.wanted["trainer"]["max_steps"]
+        is_out_of_time = (
+            steps < self.record["planned_steps"] and not {"max_time", "max_steps"} & self.of_trainer
+        )
+        return (0 <= limit <= steps or is_out_of_time) and not lacks_tracker(self.record, self.folder)
+
+    @cached_property
+    def of_trainer(self) -> set[str]:
+        """The keys of ``trainer`` that differ, such as ``max_steps`` and ``devices``."""
+        before, after = (self.config or {}).get("trainer", {}), self.wanted["trainer"]
+        return {key for key in {*before, *after} if before.get(key) != after.get(key)}
+
+    @property
+    def distance(self) -> tuple[float, ...]:
+        """Of runs with equal settings, a brief trial must not pass for the one whose command is repeated."""
+        return len(self.changed), not self.has_checkpoints, len(self.of_trainer), -self.last_active
+
+    def is_trained_by_another_command(self) -> bool:
+        """As far as this host can tell. The ranks of one run all have the same command."""
+        alive = (each for each in processes.records(self.folder) if each.state == processes.ALIVE)
+        commands = {each.command for each in alive if each.role == processes.TRAIN}
+        return bool(
+            commands and commands - {processes.ProcessRecord.of(processes.TRAIN, os.getpid()).command}
+        )
 
     @property
     def last_active(self) -> float:

@@ -108,9 +108,8 @@ class RealVideoValidation(pl.Callback):
         for name, clips in self.clips.items():
             for prefix, net in ((f"val/{name}_", tracker), (f"val/{name}_network_", network)):
                 scores = score_on_all_ranks(trainer, len(clips), partial(score_clip, trainer, net, clips))
-                for (
-                    callback
-                ) in trainer.callbacks:  # a mean of some of the videos would be a step in the curve
+                # A mean of some of the videos would be a step in the curve.
+                for callback in trainer.callbacks:
                     if isinstance(callback, Checkpoints):
                         callback.end_validation_if_signalled(trainer)
                 log_means(pl_module, prefix, scores)

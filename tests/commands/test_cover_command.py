@@ -17,6 +17,7 @@ from retracker.media.image import write_image
 from retracker.media.sparse_tracks import without_points
 from retracker.media.video import probe
 from retracker.media.video_writer import write_video
+from retracker.study.project.opened_tracks import is_result
 from retracker.visualize import sparse
 from retracker.visualize.tracks import TrackStyle
 
@@ -64,6 +65,7 @@ def test_all_files_hold_the_same_rows_in_frames_of_the_whole_video(folder):
         assert result.video.times.tolist() == pytest.approx([t / 20 for t in range(2, 26, 2)])
     first = arrays.first_rows().unique()
     assert torch.equal(arrays.queries[:, 0].long(), arrays.video.frames[arrays.t[first]])
+    assert is_result(folder / "pan_tracks.npz") and is_result(folder / "pan_tracks.csv")
     assert probe(folder / "pan_tracks.mp4").num_frames == 12
 
 
@@ -83,6 +85,7 @@ def test_a_finished_run_is_not_repeated_for_another_format(folder, monkeypatch, 
         "visualize pan.mp4 pan_tracks.csv --out a.png",
         "visualize pan.mp4 pan_tracks.npz pan_tracks.csv --out b.png",
         "visualize pan.mp4 pan_tracks.npz --spacetime 3 --out c.png",
+        "visualize pan.mp4 pan_tracks.npz --lines --out d.png",
         "measure pan_tracks.npz --out measured.csv",
     ],
 )

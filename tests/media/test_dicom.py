@@ -9,6 +9,7 @@ from camera_files import FRAMES, write_dicom, write_stream
 
 from retracker.media.sources import Window, open_frames
 from retracker.media.video import probe
+from retracker.study.results.inputs import videos_named
 
 GREY = FRAMES[..., 0]
 AS_RGB = GREY[..., None].repeat(3, -1)
@@ -85,3 +86,10 @@ def test_only_a_stream_of_jpegs_is_read_as_one(tmp_path):
     )
     with pytest.raises(ValueError, match=r"a\.seq: .*JPEGs in a container that is not known; export it"):
         open_frames(tmp_path / "a.seq")
+
+
+def test_a_folder_or_a_pattern_names_its_loops(tmp_path):
+    for name in ("b.dcm", "a.dcm"):
+        (tmp_path / name).touch()
+    for word in (tmp_path, tmp_path / "*.dcm"):
+        assert [video.where[-5:] for video in videos_named([str(word)])] == ["a.dcm", "b.dcm"]

@@ -141,6 +141,12 @@ def test_no_point_crosses_a_cut_but_they_outlast_a_flash(model):
     assert result.visible[9, :20].sum() >= 15
 
 
+def test_points_begin_at_once_after_blank_frames(model):
+    video = pan(5)
+    video[:3] = 0
+    assert retracker.track(model, video, Cover(10)).t.bincount().tolist() == [0, 0, 0, 10, 10]
+
+
 class Blinking:
     """A tracker whose points rest, and of which the first is hidden from frame 2 on."""
 
@@ -166,7 +172,7 @@ class Blinking:
         )
 
 
-@pytest.mark.parametrize(("interval_s", "last_frame"), [(0.5, 7), (1.0, 4), (np.nan, 91)])
+@pytest.mark.parametrize(("interval_s", "last_frame"), [(0.5, 7), (1.0, 4), (30.0, 4), (np.nan, 91)])
 def test_a_lost_point_retires_after_three_seconds(interval_s, last_frame):
     points = CoverTracker(Blinking(), Cover(10), (HEIGHT, WIDTH), None)
     frame = frame_of(pan(1)[0])

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -12,6 +13,7 @@ from training_runs import NO_VALIDATION, SMALL, run, saved
 from retracker import finishing
 from retracker.configuration import compose_config, to_dict
 from retracker.launch import DATE, MAY_SEARCH
+from retracker.launch.processes import TRAIN, ProcessRecord
 from retracker.train import main
 from retracker.training.identity import run_to_resume, store_config
 from retracker.training.summary import read_record
@@ -82,6 +84,33 @@ def test_each_of_two_commands_finds_its_own_run_on_another_machine(setting, leav
 def test_a_changed_command_continues_the_nearest_run_of_its_seed(runs, words, expected, leave_runs):
     leave_runs(*runs)
     assert found_by(*words) == expected
+
+
+def test_a_run_that_another_command_is_training_is_not_taken(leave_runs, tmp_path):
+    leave_runs([])
+    rank = ProcessRecord.of(TRAIN, os.getpid(), 0)
+    rank.write(tmp_path / "trial/0")
+    assert found_by(f"{LR}=0.1") == 0
+    replace(rank, command="another").write(tmp_path / "trial/0")
+    assert found_by(f"{LR}=0.1") is None
+
+
+def test_a_later_brief_trial_is_not_taken_for_the_run(leave_runs):
+    leave_runs([], ["trainer.max_steps=10"])
+    assert (found_by(), found_by("trainer.max_steps=10")) == (0, 1)
+
+
+def test_a_run_from_other_weights_is_not_taken(leave_runs):
+    leave_runs(["ckpt=a"])
+    assert (found_by("ckpt=b"), found_by()) == (None, 0)
+
+
+def test_a_run_whose_time_is_up_is_not_given_other_settings(leave_runs, tmp_path):
+    limit = "+trainer.max_time={hours:1}"
+    leave_runs([f"+{limit}"])
+    record = read_record(tmp_path / "trial/0") | {"planned_steps": 100}
+    (tmp_path / "trial/0/run.json").write_text(json.dumps(record))
+    assert (found_by(f"+{limit}", f"{LR}=0.1"), found_by(f"{LR}=0.1")) == (None, 0)
 
 
 def test_a_moved_data_root_is_no_other_setting(leave_runs):

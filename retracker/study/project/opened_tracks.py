@@ -10,13 +10,20 @@ import numpy as np
 import torch
 
 from retracker.media.cropping import crop_of
+from retracker.media.files import open_npz
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_queries
 from retracker.media.labels.records import Provenance
 from retracker.media.resizing import format_size
 from retracker.media.timing import UNKNOWN_FPS
-from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
+from retracker.media.track_files import (
+    SPARSE_VERSION,
+    are_among,
+    frame_numbers,
+    is_npz,
+    version_of,
+)
 from retracker.results.review import given_positions
 from retracker.study.errors import Conflict, UserError
 from retracker.study.project.clips import SessionClip
@@ -43,7 +50,8 @@ HEAD_BYTES = 1024  # of a table: its header is in them
 def is_result(path: Path) -> bool:
     """Whether an .npz or a table is a result, rather than a list of queries."""
     if is_npz(path):
-        return holds_tracks(path)
+        with open_npz(path, "queries") as stored:
+            return "tracks" in stored or version_of(stored) == SPARSE_VERSION
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES).replace(b"\0", b"").lower()  # UTF-16 has zeros between the letters
     return {b"frame", b"id", b"visible"} <= set(re.findall(rb"\w+", head))

@@ -82,16 +82,21 @@ def _expand(word: str) -> list[str]:
         return [str(SAMPLE_VIDEO)]
     if not path.exists():
         files = _with_broken_links(files_matching(word), map(Path, glob.glob(word)))
-        return [str(file) for file in files if is_picture(file) or is_video(file)] or [word]
+        return [str(file) for file in files if is_picture(file) or is_video(file) or _is_loop(file)] or [word]
     videos = _with_broken_links(videos_in(path), path.iterdir()) if path.is_dir() else []
     if path.is_dir() and not videos and not pictures_in(path):
-        videos = list(recordings_below(path))
+        videos = sorted(filter(_is_loop, path.iterdir()), key=natural_order) or list(recordings_below(path))
     if not videos:
         return [word]
     has_frames = not all(map(is_result, pictures_in(path)))
     if has_frames and not all(map(is_result, videos)):
         raise ValueError(f"{word}: holds videos and pictures; name the videos, or a folder of frames alone")
     return [word] if has_frames else list(map(str, videos))
+
+
+def _is_loop(path: Path) -> bool:
+    """Whether this is a DICOM file, which only the command and Python read."""
+    return path.suffix.lower() == ".dcm" and not path.name.startswith(".")
 
 
 def _with_broken_links(files: list[Path], entries: Iterable[Path]) -> list[Path]:
