@@ -5,13 +5,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
+from math import ceil
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, cast
 
 import numpy as np
 import torch
-from jaxtyping import Bool
+from jaxtyping import Bool, Float
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
 from torch import Tensor
@@ -28,7 +29,7 @@ from retracker.benchmarks.causes import (
     pooled,
     worst_videos,
 )
-from retracker.benchmarks.protocol import Staged
+from retracker.benchmarks.protocol import Staged, size_of
 from retracker.benchmarks.runner import Evaluation, slug
 from retracker.benchmarks.tracking import FRAMES_PER_SECOND, TrackBenchmark
 from retracker.benchmarks.watched import STRETCH, read_frames
@@ -37,10 +38,12 @@ from retracker.types import VideoSample
 from retracker.visualize.curves import clean_axes, write_figure
 from retracker.visualize.drawing import DISTINCT
 from retracker.visualize.panels import SideBySide
-from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
+from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 COLOURS = ("#bbe3c5", "#c2410c", "#eab308", "#1d4ed8", "#7e22ce", "#94a3b8")  # of each cause
 SIZE = (8.4, 4.2)  # inches
+PANEL_PX = 360  # high, at least
+SURROUNDINGS = 0.2  # of the frame's sides, shown beyond the errors
 POINT_COLOURS = DISTINCT[1:9]  # not the first, which is red like the lines of the errors
 COARSE, START = ("coarse", "coarse match"), ("start", "start of refinement")  # field of ``Stages``, and title
 REFINED, REDETECTED = ("refined", "refined"), ("redetected", "after patches and re-detection")
@@ -111,7 +114,7 @@ def draw_shares(bins: Mapping[str, Counts], axis: str, figure: Figure) -> None:
 
 
 def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], cause: Cause, stem: Path) -> Path:
-    """An mp4 of the frames and points that a cause has ``hit`` most.
+    """A close-up mp4 of the frames and points that a cause has ``hit`` most.
 
     Beside the track and the labels are two stages, which show a point only where it is hit.
     """
@@ -121,20 +124,40 @@ def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], caus
     rows = slice(frames.start, frames.stop)
     counts, points = hit[rows].sum(0).sort(descending=True, stable=True)
     points = points[counts > 0][: len(POINT_COLOURS)]
-    zoom = readable_zoom(item.video.shape[-2])
+    stages = answer.stages
+    assert stages is not None
+    shown = {title: getattr(stages, name) for name, title in SHOWN_STAGES[cause]}
+    places = [xy[rows, points][hit[rows, points]] for xy in (item.tracks, answer.tracks, *shown.values())]
+    left, top, right, bottom = close_up(torch.cat(places), size_of(item.video))
+    zoom = ceil(PANEL_PX / (bottom - top))
 
     def painter(xy: Tensor, visible: Tensor, drawn: Tensor, **style: Any) -> TrackPainter:
-        shown = xy.where(drawn[..., None], torch.nan)[rows, points], (visible & drawn)[rows, points]
-        drawing = TrackPainter(*shown, style=TrackStyle(zoom=zoom, **style), ids=points)
+        xy = (xy - torch.tensor([left, top])).where(drawn[..., None], torch.nan)[rows, points]
+        drawing = TrackPainter(
+            xy, (visible & drawn)[rows, points], None, TrackStyle(zoom=zoom, **style), ids=points
+        )
         drawing.scene = replace(drawing.scene, colours=np.array(POINT_COLOURS[: len(points)], float))
         return drawing
 
-    stages = answer.stages
-    assert stages is not None
-    panels = {title: painter(getattr(stages, name), hit, hit, trail=0) for name, title in SHOWN_STAGES[cause]}
-    panels["track"] = painter(answer.tracks, answer.visible, stages.refined[..., 0].isfinite())
-    picture = SideBySide(panels=panels, truth=painter(item.tracks, item.visible, item.located))
+    of_stages = {title: painter(xy, hit, hit, trail=0) for title, xy in shown.items()}
+    track = painter(answer.tracks, answer.visible, stages.refined[..., 0].isfinite())
+    truth = painter(item.tracks, item.visible, item.located)
+
+    def draw(t: int, image: Tensor) -> Tensor:
+        remark = "" if hit[t, points].any() else ": no such error now"
+        panels = {title + remark: one for title, one in of_stages.items()} | {f"track, frame {t}": track}
+        return SideBySide(panels=panels, truth=truth).draw(image[:, top:bottom, left:right], t - start)
+
     file = Path(f"{stem}_frames_{frames.start}-{frames.stop - 1}.mp4")
-    drawn = (picture.draw(image, t) for t, image in enumerate(read_frames(item, frames)))
-    write_video(file, drawn, FRAMES_PER_SECOND)
+    write_video(file, map(draw, frames, read_frames(item, frames), strict=True), FRAMES_PER_SECOND)
     return file
+
+
+def close_up(xy: Float[Tensor, "n 2"], size: tuple[int, int]) -> list[int]:
+    """Left, top, right and bottom of a part of the frame, in its shape, that shows these positions well."""
+    whole = torch.tensor(size[::-1])
+    low, high = xy.clamp(min=0).minimum(whole).aminmax(dim=0)
+    share = (((high - low) / whole).max() + SURROUNDINGS).clamp(max=1)
+    sides = (share * whole).ceil()
+    corner = ((low + high - sides) / 2).clamp(min=0).minimum(whole - sides).round()
+    return torch.cat([corner, corner + sides]).long().tolist()

@@ -41,6 +41,7 @@ CIRCUMSTANCES = (
     *("finish", "part", "part_limit", "selection", "tracking.settings", "tracking.borrowed"),
 )
 DECISIVE_OF_TRAINER = ("trainer.gradient_clip_val", "trainer.accumulate_grad_batches", "trainer.precision")
+SCHEDULE = "module.optimisation.schedule"
 FOLDERS = ("data_root", "paths.output_dir", "paths.cache_dir")  # they may move, and other keys repeat them
 
 
@@ -232,10 +233,21 @@ def check_own_run(cfg: DictConfig, resume: Path, stated: Collection[str]) -> Non
     if "seed" in run.changed:
         before, after = run.changed["seed"]
         raise ValueError(f"seed={after}: the run in {run.folder} has seed={before}; {remedy}")
-    if 0 <= cfg.trainer.max_steps <= steps_of(resume):
-        for key in (key for key in run.changed if key in stated and is_within(key, "module")):
-            before, after = run.changed[key]
+    has_no_step_left = 0 <= cfg.trainer.max_steps <= steps_of(resume)
+    for key, (before, after) in run.changed.items():
+        is_lost = has_no_step_left and key in stated and is_within(key, "module")
+        if is_lost or (run.has_ended and is_another_experiment(key, before, after)):
             raise ValueError(f"{key}={after}: the run in {run.folder} has ended with {before}; {remedy}")
+
+
+def is_another_experiment(key: str, before: object, after: object) -> bool:
+    """Whether a change, typed or made in yaml, asks for other weights than those of a run that has ended.
+
+    A key that only one side has may be another release's. Legs change the schedule, and GPUs the batch.
+    """
+    is_learnt = any(is_within(key, section) for section in ("module", "data", "ckpt"))
+    is_incidental = any(is_within(key, section) for section in (SCHEDULE, "data.batch_size"))
+    return is_learnt and not is_incidental and None not in (before, after)
 
 
 def read_config(folder: Path) -> Mapping | None:

@@ -23,7 +23,7 @@ from retracker.benchmarks.causes import (
     longest_occlusion,
     percentages,
 )
-from retracker.benchmarks.diagnosis import bin_name
+from retracker.benchmarks.diagnosis import bin_name, close_up
 from retracker.benchmarks.gaps import GapBenchmark, GapClip
 from retracker.benchmarks.protocol import Staged
 from retracker.media.video import probe
@@ -101,6 +101,18 @@ def test_positions_are_counted_by_occlusion_and_time_in_both_directions():
     assert {start: counts["wrong"] for start, counts in found["by_occlusion"].items()} == {"0": 2, "4": 1}
     assert {start: counts["wrong"] for start, counts in found["by_time"].items()} == {"1": 2, "4": 1}
     assert [bin_name(start, (0, 1, 4)) for start in (0, 1, 4)] == ["0", "1–3", "4+"]
+
+
+@pytest.mark.parametrize(
+    ("xy", "box"),
+    [
+        ([[100, 50]], [80, 40, 120, 60]),
+        ([[-30, 5], [10, 5]], [0, 0, 50, 25]),
+        ([[0, 0], [190, 9]], [0, 0, 200, 100]),
+    ],
+)
+def test_a_close_up_has_the_shape_of_the_frame_and_stays_inside_it(xy, box):
+    assert close_up(torch.tensor(xy).float(), (100, 200)) == box
 
 
 @given(st.lists(st.integers(0, 10**6), min_size=6, max_size=6).filter(any))

@@ -2,6 +2,7 @@
 
 import csv
 import shutil
+import signal
 import sqlite3
 import sys
 from contextlib import closing
@@ -25,6 +26,7 @@ from retracker.media.sparse_tracks import SparseTracks, without_points
 from retracker.media.video import write_video
 from retracker.results.colmap import import_pycolmap
 from retracker.results.views import choose_keyframes
+from retracker.study.batch import one_video
 from retracker.tracking.live import FrameGrabber
 
 FOLDER = Path("out/walk_tracks_colmap")
@@ -218,6 +220,16 @@ def test_a_folder_is_replaced_or_moved_aside_as_a_whole(track, capsys):
     assert track("--end 8") == 0
     assert keyframes_in(FOLDER)[-1] == 7
     assert keyframes_in(Path("out/walk_earlier1_tracks_colmap"))[-1] == NUM_FRAMES - 1
+
+
+def test_a_stopped_run_leaves_the_folder_to_the_run_that_finishes(track, monkeypatch):
+    tracked = one_video.run_tracker
+    with monkeypatch.context() as stopping:
+        stopping.setattr(
+            one_video, "run_tracker", lambda *given: signal.raise_signal(signal.SIGINT) or tracked(*given)
+        )
+        assert track() == 130 and not FOLDER.exists()
+    assert track() == 0 and keyframes_in(FOLDER)[-1] == NUM_FRAMES - 1
 
 
 def test_a_reconstruction_outlives_other_runs_and_follows_its_video(track):

@@ -153,7 +153,14 @@ def test_a_change_is_recorded_and_the_configuration_stays(leave_runs, tmp_path):
     assert read_record(folder)["starts"][-1]["changed"]["config"][LR][1] == 0.1
 
 
-@pytest.mark.parametrize("words", [["seed=1"], [f"{LR}=0.1", "trainer.max_steps=1"]])
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["seed=1"],
+        [f"{LR}=0.1", "trainer.max_steps=1"],
+        ["data.train.synthetic.num_points=7", "trainer.max_steps=1"],
+    ],
+)
 def test_the_name_of_a_daemon_or_job_is_not_given_to_another_run(words, leave_runs, tmp_path, capsys):
     leave_runs([])
     os.environ[DATE] = "0"

@@ -46,7 +46,8 @@ def write_result(
             yield frame
 
     failures = begin_result(files, contents)
-    kinds = [kind for kind in files.missing() if kind not in (INDEX, *failures)]
+    later = ("colmap",) if contents.run and not contents.is_finished else ()  # a part may be too short for it
+    kinds = [kind for kind in files.missing() if kind not in (INDEX, *later, *failures)]
     saved_beside: set[str] = set()
     for kind in sorted(kinds, key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
         try:
