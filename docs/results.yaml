@@ -176,18 +176,18 @@ deeplabcut:
 
 reconstruction:
   method: >-
-    retracker track VIDEO --cover 300 --stride 2 --max-frames 60 --save npz,colmap with tiny, then python tools/compare_with_sift.py
-    on the five folders in one run, with pycolmap 4.2.1; the videos are air_city, air_hall, dashcam_suburb_1, path_max and turn_elf
-  machine: one thread on two shared cores of an AMD EPYC
+    retracker track VIDEO --cover 300 --max-frames 150 --save npz,colmap with tiny, then python tools/compare_with_sift.py on the
+    five folders in one run, with pycolmap 4.2.1; the videos are air_island, air_pool, carton_markers, path_hero7 and turn_frog
+  machine: one core of an AMD EPYC
   columns: [video, matches, keyframes registered, 3-D points, mean track length, reprojection error in pixels, CPU seconds]
   rows:
-    - [drone around towers, tracks, 8 of 8, 272, 6.6, 0.37, 0.5 or less]
-    - ["", SIFT, 8 of 8, "2,140", 5.0, 0.26, 9]
-    - [drone around a building, tracks, 9 of 9, 294, 7.1, 0.64, 2]
-    - ["", SIFT, 3 of 9, 927, 2.5, 0.34, 19]
-    - [dashboard camera, tracks, 16 of 16, 333, 5.5, 1.21, 3]
-    - ["", SIFT, 16 of 16, 637, 4.4, 0.88, 8]
-    - [walk with a wide lens, tracks, 13 of 13, 404, 5.8, 0.68, 2]
-    - ["", SIFT, 2 of 13, 241, 2.0, 0.40, 14]
-    - [around a figurine, tracks, 16 of 16, 375, 11.8, 0.52, 3]
-    - ["", SIFT, 16 of 16, "4,535", 7.7, 0.48, 32]
+    - [drone around an island, tracks, 4 of 4, 254, 3.9, 0.25, 0.5 or less]
+    - ["", SIFT, 4 of 4, "1,186", 3.6, 0.21, 3]
+    - [drone around a water park, tracks, 6 of 6, 288, 5.6, 0.39, 1]
+    - ["", SIFT, 6 of 6, "2,634", 4.3, 0.33, 7]
+    - [walk around a carton, tracks, 33 of 33, 837, 10.4, 0.46, 2]
+    - ["", SIFT, 33 of 33, "3,360", 6.4, 0.45, 15]
+    - [walk along a path, tracks, 24 of 24, 718, 6.6, 0.68, 3]
+    - ["", SIFT, 24 of 24, "1,293", 5.4, 0.59, 15]
+    - [towards a toy frog, tracks, 17 of 17, 348, 14.4, 0.41, 1]
+    - ["", SIFT, 17 of 17, "4,365", 9.0, 0.49, 28]

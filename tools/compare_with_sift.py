@@ -17,6 +17,7 @@ pycolmap = import_pycolmap()
 COLUMNS = "video", "matches", "tries", "registered", "points", "track length", "error, pixels", "s", "CPU s"
 MAX_TRIES = 3  # of the mapper, which fails by chance if its first pair gives a wrong focal length
 ONE_THREAD = {"num_threads": 1}  # so that a run can be repeated
+MAPPER = {"init_max_forward_motion": 1.0}  # as in the manual
 
 
 def main() -> None:
@@ -63,8 +64,9 @@ def measure(folder: Path, matches: str) -> list[str]:
 
 def reconstruct(database: Path, images: Path, seed: int) -> Any:
     """The largest of the mapper's models, or an empty one."""
+    options = ONE_THREAD | {"random_seed": seed, "mapper": MAPPER}
     with TemporaryDirectory() as scratch:
-        models = pycolmap.incremental_mapping(database, images, scratch, ONE_THREAD | {"random_seed": seed})
+        models = pycolmap.incremental_mapping(database, images, scratch, options)
     return max(models.values(), key=lambda one: one.num_reg_images(), default=pycolmap.Reconstruction())
 
 

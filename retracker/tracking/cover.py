@@ -22,9 +22,10 @@ from retracker.types import FrameTracks, Reason, TensorStruct
 
 PATIENCE_S = 3.0  # for which a lost point is looked for
 ASSUMED_FPS = 30.0  # for that, of frames without times
-SPARE = 0.15  # of the count: room for lost points, which cost at least as much as visible ones
+SPARE = 0.1  # of the count: room for lost points, which cost at least as much as visible ones
 GRACE_FRAMES = 2  # for which a hidden point keeps its place: most come back after a blurred frame
-SEED_EVERY = 5  # frames, unless more than the spare share is missing: a frame with births costs more
+SEED_EVERY = 5  # frames: one with births costs a fifth more
+MISSING = 0.15  # of the count: with more missing, seeding does not wait
 JOURNAL_NAME = "cover"
 ROW = np.dtype(
     [("t", "i4"), ("point", "i4"), ("xy", "f4", 2), ("visible", "?"), ("confidence", "f4"), ("reason", "u1")]
@@ -53,7 +54,7 @@ class Cover:
     @property
     def num_points(self) -> int:
         """How many are tracked at once, at most."""
-        return ceil((1 + SPARE) * self.count)
+        return self.count + ceil(SPARE * self.count)
 
     def region(self, size: Size) -> Bool[np.ndarray, "H W"] | None:
         """The mask for frames of this size. Raises ValueError if it has another, or is empty."""
@@ -94,7 +95,8 @@ class CoverTracker:
 
     def __init__(self, tracker: OnlineTracker, cover: Cover, size: Size, journal: Journal | None) -> None:
         tracker.reset()
-        tracker.expected_points = cover.num_points
+        tracker.expected_points = cover.count
+        tracker.spare_points = cover.num_points - cover.count
         self.num_frames = 0
         self._tracker = tracker
         self._cover = cover
@@ -145,7 +147,7 @@ class CoverTracker:
         living, count = self._living, self._cover.count
         expected = living.xy + living.velocity
         covering = ((living.lost_frames <= GRACE_FRAMES) & self._in_region(expected)).nonzero()[:, 0]
-        if self.num_frames - self._seeded_at < SEED_EVERY and len(covering) >= (1 - SPARE) * count:
+        if self.num_frames - self._seeded_at < SEED_EVERY and len(covering) >= (1 - MISSING) * count:
             return
         self._seeded_at = self.num_frames
         seeds = choose_seeds(frame, expected[covering].numpy(), count, self._mask)

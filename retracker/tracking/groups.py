@@ -30,13 +30,15 @@ MEMORY_SHARE = 0.4  # of a GPU's free memory that a group may take; ``passes.py`
 STATE_COPIES, LOGIT_COPIES, STAGE_BYTES = 4, 6, 200_000
 
 
-def balanced_group_size(num_points: int) -> int:
-    """The size of groups that keep the CPU backend's workers equally busy with so many new points."""
-    if num_points <= GROUP_SIZE:
-        return GROUP_SIZE
+def balanced_group_size(num_points: int, num_spare: int = 0) -> int:
+    """The size of groups that keep the CPU backend's workers equally busy with so many new points.
+
+    Spare slots make the groups larger, and not more.
+    """
     workers = min(spare_threads(), MOST_WORKERS)
-    num_groups = workers * ceil(num_points / (workers * LARGEST_GROUP))
-    return SLOT_STEP * ceil(num_points / (num_groups * SLOT_STEP))
+    num_groups = 1 if num_points <= GROUP_SIZE else workers * ceil(num_points / (workers * LARGEST_GROUP))
+    size = SLOT_STEP * ceil((num_points + num_spare) / (num_groups * SLOT_STEP))
+    return max(size, GROUP_SIZE) if num_groups == 1 else size
 
 
 def gpu_group_size(net: ReTracker, features: FeaturePyramid, num_points: int) -> int:

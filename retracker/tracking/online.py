@@ -69,7 +69,7 @@ class OnlineTracker:
     ``TrackingConfig``, as in ``config={"verifier.enabled": False}``.
     """
 
-    expected_points = 0  # that will be tracked at once, if that is known: groups are sized for as many
+    expected_points = spare_points = 0  # if points come and go: how many groups are to hold, and beyond that
 
     def __init__(
         self,
@@ -276,7 +276,7 @@ class OnlineTracker:
         net = self.net
         if net.independent_points and features.levels[0].map.is_cpu:
             return (
-                balanced_group_size(max(num_new, self.expected_points))
+                balanced_group_size(max(num_new, self.expected_points), self.spare_points)
                 if rows_are_independent(net)
                 else self.group_size
             )

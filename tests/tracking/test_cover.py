@@ -13,6 +13,7 @@ from retracker import Cover, Reason
 from retracker.media.sources import open_frames
 from retracker.tracking.cover import CoverTracker
 from retracker.tracking.driver import Driver
+from retracker.tracking.groups import balanced_group_size
 from retracker.tracking.journal import Journal
 from retracker.tracking.seeding import choose_seeds
 from retracker.types import FrameTracks
@@ -145,6 +146,12 @@ def test_points_begin_at_once_after_blank_frames(model):
     video = pan(5)
     video[:3] = 0
     assert retracker.track(model, video, Cover(10)).t.bincount().tolist() == [0, 0, 0, 10, 10]
+
+
+def test_room_for_lost_points_makes_no_further_group(monkeypatch):
+    monkeypatch.setattr("retracker.tracking.groups.spare_threads", lambda: 2)
+    sizes = [balanced_group_size(*points) for points in ((20, 2), (100, 0), (100, 10), (300, 0), (300, 30))]
+    assert sizes == [104, 104, 112, 152, 168]
 
 
 class Blinking:
