@@ -177,10 +177,11 @@ def test_settings_without_sense_are_refused(make, message):
 def test_the_progress_bar_shows_the_chosen_metrics_that_are_known(caplog):
     bar = ProgressBar(["train/PCK@1", "val/AJ", "val/pose_AUC@10"], every_n_steps=1)
     values = {"train/loss": 1.25, "train/PCK@1": 0.5, "train/EPE": 3.0, "val/AJ": 0.125}
-    trainer = Mock(callback_metrics=values, global_step=2, max_steps=9, accumulate_grad_batches=1)
+    module = Mock(pl.LightningModule)
+    trainer = Mock(pl.Trainer, callback_metrics=values, global_step=2, max_steps=9, accumulate_grad_batches=1)
     caplog.set_level("INFO")
-    bar.on_train_batch_end(trainer, None, None, None, 1)  # the validation in these values is an earlier one
-    bar.on_validation_end(trainer, None)
+    bar.on_train_batch_end(trainer, module, None, None, 1)  # the validation in these values is an earlier one
+    bar.on_validation_end(trainer, module)
     assert caplog.messages == ["step 2/9  loss 1.250  PCK@1 0.500", "step 2/9  val AJ 0.125"]
 
 
