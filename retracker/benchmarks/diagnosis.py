@@ -132,10 +132,9 @@ def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], caus
     zoom = ceil(PANEL_PX / (bottom - top))
 
     def painter(xy: Tensor, visible: Tensor, drawn: Tensor, **style: Any) -> TrackPainter:
-        xy = (xy - torch.tensor([left, top])).where(drawn[..., None], torch.nan)[rows, points]
-        drawing = TrackPainter(
-            xy, (visible & drawn)[rows, points], None, TrackStyle(zoom=zoom, **style), ids=points
-        )
+        xy, visible, drawn = (x[rows, points] for x in (xy, visible, drawn))
+        xy = (xy - torch.tensor([left, top])).where(drawn[..., None], torch.nan)
+        drawing = TrackPainter(xy, visible & drawn, style=TrackStyle(zoom=zoom, **style), ids=points)
         drawing.scene = replace(drawing.scene, colours=np.array(POINT_COLOURS[: len(points)], float))
         return drawing
 

@@ -33,7 +33,7 @@ STATE_COPIES, LOGIT_COPIES, STAGE_BYTES = 4, 6, 200_000
 def balanced_group_size(num_points: int, num_spare: int = 0) -> int:
     """The size of groups that keep the CPU backend's workers equally busy with so many new points.
 
-    Spare slots make the groups larger, and not more.
+    Spare slots enlarge these groups, but never add one.
     """
     workers = min(spare_threads(), MOST_WORKERS)
     num_groups = 1 if num_points <= GROUP_SIZE else workers * ceil(num_points / (workers * LARGEST_GROUP))

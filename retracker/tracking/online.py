@@ -69,7 +69,9 @@ class OnlineTracker:
     ``TrackingConfig``, as in ``config={"verifier.enabled": False}``.
     """
 
-    expected_points = spare_points = 0  # if points come and go: how many groups are to hold, and beyond that
+    # Where points come and go, groups are sized for the usual number of points, plus room for lost ones.
+    expected_points = 0
+    spare_points = 0
 
     def __init__(
         self,

@@ -46,8 +46,9 @@ def write_result(
             yield frame
 
     failures = begin_result(files, contents)
-    later = ("colmap",) if contents.run and not contents.is_finished else ()  # a part may be too short for it
-    kinds = [kind for kind in files.missing() if kind not in (INDEX, *later, *failures)]
+    # A run that can go on leaves COLMAP to its end, since the frames so far may be too few for it.
+    postponed = ("colmap",) if contents.run and not contents.is_finished else ()
+    kinds = [kind for kind in files.missing() if kind not in (INDEX, *postponed, *failures)]
     saved_beside: set[str] = set()
     for kind in sorted(kinds, key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
         try:
