@@ -194,7 +194,6 @@ def set_up_process(cfg: DictConfig) -> None:
     if "OMP_NUM_THREADS" not in os.environ:
         own = num_granted_cores() // int(os.environ.get("LOCAL_WORLD_SIZE", 1))
         torch.set_num_threads(max(1, own - cfg.data.num_workers))  # more would compete with the data workers
-    torch.set_float32_matmul_precision("high")
     try:  # let glibc keep freed memory: 12 % less time per step on a CPU
         set_option = ctypes.CDLL(None).mallopt
         m_trim_threshold, m_mmap_threshold = -1, -3  # malloc.h

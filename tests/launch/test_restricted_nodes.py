@@ -41,9 +41,7 @@ def test_every_command_keeps_to_the_quota(threads):
 
 
 def test_training_shares_the_quota_with_its_data_workers(threads):
-    precision = torch.get_float32_matmul_precision()
     set_up_process(compose_config("train", ["data.num_workers=1"]))
-    torch.set_float32_matmul_precision(precision)
     assert threads == [48, 2]
 
 
