@@ -22,11 +22,19 @@ def constant[Make: Callable](make: Make) -> Make:
 
     @wraps(make)
     def get(*sizes: Any, **named: Any) -> Any:
-        # Tracing has tensors of its own, without numbers.
-        traced = torch.compiler.is_compiling() or torch._C._len_torch_dispatch_stack()
-        return (make if traced else kept)(*sizes, **named)
+        return (make if is_traced() else kept)(*sizes, **named)
 
     return cast(Make, get)
+
+
+def is_traced() -> bool:
+    """Whether operators are being recorded or counted. Tracing has tensors of its own, without numbers."""
+    return torch.compiler.is_compiling() or torch._C._len_torch_dispatch_stack() > 0
+
+
+def can_read(values: Tensor) -> bool:
+    """Whether Python may branch on values: a GPU would make it wait, and a trace would keep the branch."""
+    return values.is_cpu and not is_traced()
 
 
 @constant
