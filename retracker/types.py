@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from typing import Any
+from zlib import crc32
 
 import torch
 from jaxtyping import Bool, Float, Int, UInt8
@@ -143,6 +144,12 @@ class VideoSample(TensorStruct):
     name: str | tuple[str, ...]  # "<dataset>/<clip>", enough to find it again
     flow: DenseFlow | None = None
     noise: Noise | None = None
+    dataset: Int[Tensor, "*B"] | None = None  # once collated: the ``dataset_number`` of each name
+
+
+def dataset_number(name: str) -> int:
+    """A number for the dataset in a clip's name, by which a GPU can tell datasets apart."""
+    return crc32(name.partition("/")[0].encode())
 
 
 @dataclass(frozen=True, kw_only=True)

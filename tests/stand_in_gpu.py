@@ -50,7 +50,7 @@ class StandInGpu(TorchFunctionMode):
         if kwargs.get("device") is not None:
             is_on_gpu = torch.device(kwargs["device"]).type == GPU.type
             kwargs = kwargs | {"device": "cpu"}
-        if is_on_gpu and name in FROM_DATA:
+        if is_on_gpu and name in FROM_DATA and not (name == "as_tensor" and is_marked(args[0])):
             self.note(name)
         result = function(*args, **kwargs)
         self.num_operators += is_on_gpu and is_new(result, tensors)

@@ -21,5 +21,5 @@ block: 32 # with mixed clip lengths, n consecutive clips have the same one; best
 distinct: null # train and validate on the first n samples only
 batch_size: 2 # clips per process
 num_workers: 1
-fixed_points: ${oc.select:compile,false} # pad all batches to one number of points, as each number is compiled anew
+fixed_points: ${oc.select:compile,false} # pad all batches to one number of points, as each number needs its own graph; auto: on a GPU
 seed: ${seed}

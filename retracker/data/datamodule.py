@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from math import ceil
-from typing import Any
+from typing import Any, Literal
 
 import cv2
 import pytorch_lightning as pl
@@ -32,7 +32,7 @@ from retracker.data.stream import (
     as_source,
 )
 from retracker.host import DataFault, die_with_parent, worker_start_method
-from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, stack
+from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, dataset_number, stack
 
 GRACE_S = 120  # the longest that a cluster waits between SIGTERM and SIGKILL
 IDLE = -1
@@ -126,7 +126,7 @@ class DataModule(StreamModule):
 
     ``window`` turns recordings into clips, ``pairing`` posed pairs. Unless ``distinct`` is None, training and
     validation use only that many samples, to check that the network can overfit them. ``fixed_points``
-    pads all batches to one number of points, since a compiled network is compiled anew for each number.
+    pads all batches to one number of points, since each number needs a graph of its own; auto: on a GPU.
     """
 
     def __init__(  # noqa: PLR0913  the keys of its yaml
@@ -143,7 +143,7 @@ class DataModule(StreamModule):
         num_workers: int,
         seed: int,
         *,
-        fixed_points: bool = False,
+        fixed_points: bool | Literal["auto"] = False,
     ) -> None:
         if isinstance(val, Pairs):
             raise ValueError(f"data.val: {type(val).__name__} holds pairs: PairExcerpts makes clips of them")
@@ -156,8 +156,17 @@ class DataModule(StreamModule):
         augment = transform if isinstance(transform, Augment) else Augment([transform])
         stream = TrainingStream(sources, weights, augment, seed, block, distinct)
         clips = val if distinct is None else Subset(stream, range(distinct))
-        collate = partial(collate_fixed_points, augment) if fixed_points else collate_clips
-        super().__init__(stream, clips, collate, batch_size, num_workers)
+        super().__init__(stream, clips, collate_clips, batch_size, num_workers)
+        self._augment, self._fixed_points = augment, fixed_points
+        self.collate_for(torch.device("cpu"))
+
+    def setup(self, stage: str) -> None:  # noqa: ARG002  Lightning's signature
+        self.collate_for(self.trainer.strategy.root_device)
+
+    def collate_for(self, device: torch.device) -> None:
+        """Choose how clips are batched for the device that trains."""
+        is_fixed = device.type == "cuda" if self._fixed_points == "auto" else self._fixed_points
+        self.collate = partial(collate_fixed_points, self._augment) if is_fixed else collate_clips
 
 
 class FeatureDataModule(StreamModule):
@@ -219,7 +228,8 @@ def collate_clips(samples: Sequence[VideoSample]) -> VideoSample:
         nowhere = torch.zeros(num_frames, *sizes[0], dtype=torch.bool)
         unknown = DenseFlow(displacement=torch.zeros(*nowhere.shape, 2), valid=nowhere, absent=nowhere)
         clips = [replace(clip, flow=clip.flow or unknown) for clip in clips]
-    return stack(clips)
+    numbers = torch.tensor([dataset_number(str(clip.name)) for clip in clips])
+    return replace(stack(clips), dataset=numbers)
 
 
 def collate_fixed_points(augment: Augment, samples: Sequence[VideoSample]) -> VideoSample:

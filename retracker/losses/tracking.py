@@ -11,7 +11,7 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_index, scale_256, vector
-from retracker.types import SURE_PIXELS, CellGrid, DenseFlow, Prediction, VideoSample
+from retracker.types import SURE_PIXELS, CellGrid, DenseFlow, Prediction, VideoSample, dataset_number
 
 Term = Callable[[Prediction, VideoSample], Tensor]
 
@@ -39,7 +39,7 @@ class TrackingLoss(nn.Module):
         self.starts, self.ramps = dict(starts), dict(ramps)
 
     def forward(
-        self, prediction: Prediction, truth: VideoSample, step: int
+        self, prediction: Prediction, truth: VideoSample, step: Int[Tensor, ""] | int
     ) -> tuple[Float[Tensor, ""], dict[str, Float[Tensor, ""]]]:
         """The loss to minimise at optimiser step ``step``, and its terms before weighting."""
         terms = {name: term(prediction, truth) for name, term in self.terms.items()}
@@ -49,21 +49,20 @@ class TrackingLoss(nn.Module):
             total = total + self.weight(name, step) * value
         return total, terms
 
-    def weight(self, name: str, step: int) -> float:
-        """The weight of a term at a step."""
-        passed = step - self.starts.get(name, 0)
-        return self.weights[name] * min(1.0, max(0.0, (passed + 1) / (self.ramps.get(name, 0) + 1)))
+    def weight(self, name: str, step: Int[Tensor, ""] | int) -> Float[Tensor, ""] | float:
+        """The weight of a term at a step. A graph is given the step as a tensor: it would keep a number."""
+        if name not in self.starts and name not in self.ramps:
+            return self.weights[name]
+        passed = torch.as_tensor(step) - self.starts.get(name, 0)
+        return self.weights[name] * ((passed + 1) / (self.ramps.get(name, 0) + 1)).clamp(0, 1)
 
 
 def coarse_focal(
     prediction: Prediction, truth: VideoSample, gamma: float, negative_weight: float
 ) -> Float[Tensor, ""]:
     """Coarse matching: focal loss over cells and dustbin. Visible and hidden points are averaged apart."""
-    frames = [
-        cell_focal(frame.cells, frame.grid, truth.tracks[:, t], truth.visible[:, t], gamma)
-        for t, frame in enumerate(prediction.frames)
-    ]
-    loss, in_cell = (torch.stack(part, dim=1) for part in zip(*frames, strict=True))  # B T N
+    cells = torch.stack([frame.cells for frame in prediction.frames], dim=1)
+    loss, in_cell = cell_focal(cells, prediction.frames[0].grid, truth.tracks, truth.visible, gamma)
     known = supervised(prediction) & truth.labelled
     positive = clip_mean(loss, known & in_cell & truth.located)
     return positive + negative_weight * clip_mean(loss, known & ~truth.visible)
@@ -153,8 +152,7 @@ def dense_flow(prediction: Prediction, truth: VideoSample, beta: float) -> Float
 
 def occlusion_bce(prediction: Prediction, truth: VideoSample) -> Float[Tensor, ""]:
     """Binary cross-entropy of the occlusion logits where visibility is known; all estimates count alike."""
-    estimates = [(frame.coarse, *frame.refined) for frame in prediction.frames]
-    logits = torch.stack([torch.stack([e.occlusion.float() for e in of], dim=-1) for of in estimates], dim=1)
+    logits = all_estimates(prediction, "occlusion")
     hidden = (~truth.visible).float()[..., None].expand_as(logits)  # B T N E
     values = F.binary_cross_entropy_with_logits(logits, hidden, reduction="none").mean(-1)
     return clip_mean(values, supervised(prediction) & truth.labelled)
@@ -162,16 +160,12 @@ def occlusion_bce(prediction: Prediction, truth: VideoSample) -> Float[Tensor, "
 
 def confidence_bce(prediction: Prediction, truth: VideoSample) -> Float[Tensor, ""]:
     """Binary cross-entropy of the certainty logits against "visible and close"; all estimates count alike."""
-    values = []
-    for t, frame in enumerate(prediction.frames):
-        estimates = (frame.coarse, *frame.refined)
-        xy = torch.stack([e.xy.detach().float() for e in estimates], dim=-2)  # B N E 2
-        close = (xy - truth.tracks[:, t, :, None]).norm(dim=-1) < SURE_PIXELS * scale_256(truth.video)
-        found = (close & truth.visible[:, t, :, None]).float()
-        logits = torch.stack([e.certainty.float() for e in estimates], dim=-1)
-        values.append(F.binary_cross_entropy_with_logits(logits, found, reduction="none").mean(-1))
+    error = (all_estimates(prediction, "xy").detach() - truth.tracks[..., None, :]).norm(dim=-1)  # B T N E
+    found = (error < SURE_PIXELS * scale_256(truth.video)) & truth.visible[..., None]
+    logits = all_estimates(prediction, "certainty")
+    values = F.binary_cross_entropy_with_logits(logits, found.float(), reduction="none").mean(-1)
     known = truth.labelled & (truth.located | ~truth.visible)  # a hidden point is not found, wherever it is
-    return clip_mean(torch.stack(values, dim=1), supervised(prediction) & known)
+    return clip_mean(values, supervised(prediction) & known)
 
 
 def where_exact(
@@ -182,9 +176,18 @@ def where_exact(
     Teachers label what they see, so a student would learn that every point is visible and found. CoTracker3
     (Karaev et al., 2024) learns no visibility from pseudo-labels either.
     """
-    exact = [name.partition("/")[0] not in taught for name in truth.name]
-    labelled = torch.stack([known & is_exact for known, is_exact in zip(truth.labelled, exact, strict=True)])
+    assert truth.dataset is not None, "the batch was not made by collate_clips"
+    labelled = truth.labelled
+    for name in taught:
+        labelled = labelled & (truth.dataset != dataset_number(name))[:, None, None]
     return term(prediction, replace(truth, labelled=labelled))
+
+
+def all_estimates(prediction: Prediction, field: str) -> Float[Tensor, "B T N E *rest"]:
+    """A field of the coarse estimate and of every refined one, in all frames."""
+    frames = prediction.frames
+    values = [getattr(x, field).float() for frame in frames for x in (frame.coarse, *frame.refined)]
+    return torch.stack(values, dim=1).unflatten(1, (len(frames), -1)).movedim(2, 3).contiguous()
 
 
 def supervised(prediction: Prediction) -> Bool[Tensor, "B T N"]:
@@ -203,12 +206,12 @@ def clip_mean(values: Float[Tensor, " B *rest"], counted: Bool[Tensor, " B *rest
 
 
 def cell_focal(
-    logits: Float[Tensor, "B N classes"],
+    logits: Float[Tensor, "*B N classes"],
     grid: CellGrid,
-    xy: Float[Tensor, "B N 2"],
-    visible: Bool[Tensor, "B N"],
+    xy: Float[Tensor, "*B N 2"],
+    visible: Bool[Tensor, "*B N"],
     gamma: float | int,
-) -> tuple[Float[Tensor, "B N"], Bool[Tensor, "B N"]]:
+) -> tuple[Float[Tensor, "*B N"], Bool[Tensor, "*B N"]]:
     """The focal loss (Lin et al. 2017, eq. 4) against each point's cell or the dustbin; which have a cell."""
     cell, inside = cell_index(grid, xy)
     target = torch.where(visible & inside, cell, grid.rows * grid.columns)

@@ -5,7 +5,7 @@ and a memory of its own past. With our parts points never see each other, and no
 ``stages/pipeline.py`` puts further stages around the network, and decides what users see.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from inspect import signature
@@ -13,11 +13,11 @@ from types import MethodType
 from typing import Any
 
 import torch
-from jaxtyping import Bool, Float, UInt8
+from jaxtyping import Bool, Float, Shaped, UInt8
 from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 
-from retracker.geometry.coords import cell_centres, sample
+from retracker.geometry.coords import can_read, cell_centres, sample
 from retracker.models import ops
 from retracker.models.attention import without_cast_cache
 from retracker.models.backbones.backbone import Backbone, freeze_statistics, if_known, start_training
@@ -43,6 +43,7 @@ from retracker.types import (
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
 SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
+COMPILED = ("encode", "admit", "follow")  # the methods that ``Network.compile`` replaces
 Kept = tuple[TensorStruct, ...]  # what a stage between frames carries from one to the next; empty at first
 BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Kept], tuple[TrackState, Kept]]
 
@@ -57,7 +58,7 @@ class Network(nn.Module):
         xy: Float[Tensor, "B N 2"],
         born: Bool[Tensor, "B N"],
         noise: Noise | None,
-        true_visible: Bool[Tensor, "B N"] | None,
+        true_visible: Shaped[Tensor, "B N"] | None,
     ) -> tuple[FramePrediction, TrackState]:
         """Find every point in a new frame; those ``born`` in it are at their queries ``xy`` (px)."""
         memory = state.memory if noise is None else self.memory.drop_slots(state.memory, noise.drop)
@@ -71,7 +72,7 @@ class Network(nn.Module):
         refined, keys, values, token = self.refiner(replace(state, memory=memory), features, start)
         found = where(born, state.last, refined[-1])
         # Memory: store how the point looks here, if the tracker is sure of it.
-        write = None if true_visible is None else true_visible | born
+        write = None if true_visible is None else torch.maximum(true_visible.float(), born.float())
         state = self.remember(features, state, found, noise, write)
         state = replace(state, memory=push_context(state.memory, keys, values, state.alive))
 
@@ -99,11 +100,12 @@ class Network(nn.Module):
         state: TrackState,
         found: Estimate,
         noise: Noise | None,
-        write: Bool[Tensor, "B N"] | None,
+        write: Float[Tensor, "B N"] | None,
     ) -> TrackState:
-        """Update positions and memory; ``write`` says which points are stored, None: those that are sure."""
+        """Update positions and memory; ``write`` is 1 for points to store, and NaN or None: if sure."""
         found = found.detach()  # positions carry no gradient from frame to frame
-        sure = visible_probability(found) if write is None else write.float()
+        sure = visible_probability(found)
+        sure = sure if write is None else torch.where(write.isnan(), sure, write)
         xy = found.xy if noise is None else self.memory.jitter_positions(found.xy, noise.drop, noise.jitter)
         memory = self.memory.write(
             state.memory, features, xy, sure * state.alive, self.refiner.template_radius
@@ -134,7 +136,7 @@ class Network(nn.Module):
         xy: Float[Tensor, "B N 2"],
         born: Bool[Tensor, "B N"],
         noise: Noise | None = None,
-        true_visible: Bool[Tensor, "B N"] | None = None,
+        true_visible: Shaped[Tensor, "B N"] | None = None,
         births: bool | None = None,
     ) -> tuple[FramePrediction, TrackState]:
         """Find every point in one frame; points that are ``born`` here start at ``xy`` (px).
@@ -142,12 +144,24 @@ class Network(nn.Module):
         ``births``: whether any are, if that is known; reading it from ``born`` makes the host wait for a GPU.
         """
         if state is None or (born.any() if births is None else births):
-            fresh = self.empty_state(features, xy)
-            state = fresh if state is None else state
-            # Context that is not marked as filled is never read, so it need not be cleared.
-            memory = replace(fresh.memory, keys=state.memory.keys, values=state.memory.values)
-            state = where(born, replace(fresh, alive=torch.ones_like(born), memory=memory), state)
+            state = self.admit(features, state, xy, born)
+        if self.compiled and torch.is_grad_enabled():
+            state = as_in_later_frames(state, features)
         return self.follow(features, state, xy, born, noise, true_visible)
+
+    def admit(
+        self,
+        features: FeaturePyramid,
+        state: TrackState | None,
+        xy: Float[Tensor, "B N 2"],
+        born: Bool[Tensor, "B N"],
+    ) -> TrackState:
+        """The state in which the points that are ``born`` look as this frame does at ``xy`` (px)."""
+        fresh = self.empty_state(features, xy)
+        state = fresh if state is None else state
+        # Context that is not marked as filled is never read, so it need not be cleared.
+        memory = replace(fresh.memory, keys=state.memory.keys, values=state.memory.values)
+        return where(born, replace(fresh, alive=torch.ones_like(born), memory=memory), state)
 
     def empty_state(self, features: FeaturePyramid, xy: Float[Tensor, "B N 2"]) -> TrackState:
         """The state of points that look as this frame does at ``xy`` (px); none is alive yet."""
@@ -172,18 +186,18 @@ class Network(nn.Module):
         queries: Queries,
         anchors: Float[Tensor, "B A 2"] | None = None,
         noise: Noise | None = None,
-        true_visible: Bool[Tensor, "B T N"] | None = None,
+        true_visible: Shaped[Tensor, "B T N"] | None = None,
         between_frames: BetweenFrames | None = None,
     ) -> Prediction:
         """Track the queries (px) forward through a clip, one frame after another.
 
         ``anchors`` are points of frame 0 that only take part in coarse matching. In training ``noise`` turns
-        the random options on, and ``true_visible`` decides what is stored in memory. ``between_frames`` may
-        change the state, as a stage of tracking does; it is told which points were born.
+        the random options on, and ``true_visible`` decides what is stored in memory, unless it is NaN.
+        ``between_frames`` may change the state, as a stage of tracking does, and is told of births.
         """
         num_frames = video.shape[1]
         born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N
-        births = born.flatten(1).any(1).tolist()  # the only wait for the GPU, before this clip gives it work
+        births = born.flatten(1).any(1).tolist() if can_read(born) else [True] * num_frames
         features = self.encode_clip(video)
         matching = [frame.matching for frame in features if frame.matching is not None]
         anchor = None if anchors is None else (sample(matching[0], anchors), anchors)
@@ -299,7 +313,7 @@ class Network(nn.Module):
         self.encoded_at_once, self.followed_at_once = encode, follow
 
     def compile(self, frozen: bool = False, **options: Any) -> None:
-        """Compile ``encode`` and ``follow`` with ``torch.compile``.
+        """Compile the work of a frame with ``torch.compile``.
 
         That happens at their first call, takes minutes, and is repeated for each size of frames and number of
         points. ``frozen``: weights become constants, which is faster on CPUs; the net can then learn no more.
@@ -313,13 +327,36 @@ class Network(nn.Module):
         options |= {"options": {"freezing": True}} if frozen else {}
         options.setdefault("dynamic", False)  # graphs of any size are slower, and Inductor fails on some
         self.compiled = True
-        for name in ("encode", "follow"):  # bound to this net, so that a copy of it runs its own weights
+        names = ("encode", "follow") if frozen else COMPILED  # in tracking, few frames have births
+        for name in names:  # bound to this net, so that a copy of it runs its own weights
             setattr(self, name, MethodType(torch.compile(getattr(Network, name), **options), self))
 
 
 def allow_graphs() -> None:
     """Raise this thread's limit of compiled graphs: beyond it, further sizes silently run uncompiled."""
     torch._dynamo.config.recompile_limit = max(torch._dynamo.config.recompile_limit, MAX_GRAPHS)
+
+
+def as_in_later_frames(state: TrackState, features: FeaturePyramid) -> TrackState:
+    """A state whose tensors are laid out and ask for gradients as they will in the middle of a clip.
+
+    Otherwise ``follow`` would be compiled again for the empty memory of the first frame.
+    """
+
+    def learning(x: Tensor, *, if_so: bool = True) -> Tensor:
+        return x.detach().requires_grad_() if if_so and not x.requires_grad else x
+
+    def sampled(tensors: Sequence[Tensor], levels: Sequence[Any]) -> tuple[Tensor, ...]:
+        pairs = zip(tensors, levels, strict=True)
+        return tuple(learning(x, if_so=level.map.requires_grad) for x, level in pairs)
+
+    state = state.map(Tensor.contiguous)
+    memory = state.memory
+    token, tokens = sampled((state.token, memory.tokens), [features.matching] * 2)
+    patches = sampled(memory.patches, features.levels)
+    keys, values = learning(memory.keys), learning(memory.values)
+    memory = replace(memory, patches=patches, tokens=tokens, keys=keys, values=values)
+    return replace(state, token=token, templates=sampled(state.templates, features.levels), memory=memory)
 
 
 def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:

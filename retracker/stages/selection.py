@@ -10,6 +10,8 @@ import torch
 from jaxtyping import Bool, Int
 from torch import Tensor
 
+from retracker.geometry.coords import can_read
+
 SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fills torch's vectors alike
 
 
@@ -25,6 +27,11 @@ class Selection:
         """Whether it is known that there is nothing to compute."""
         return self.slots is not None and not self.slots.numel()
 
+    @property
+    def computed(self) -> Int[Tensor, " n"]:
+        """The slots of the points that ``take`` hands out."""
+        return torch.arange(len(self.mask), device=self.mask.device) if self.slots is None else self.slots
+
     def take(self, values: Tensor, dim: int = 0) -> Tensor:
         """The values of the points to compute; ``dim`` is the axis of points."""
         return values if self.slots is None else values.index_select(dim, self.slots)
@@ -39,7 +46,7 @@ class Selection:
 
 def select(mask: Bool[Tensor, " N"]) -> Selection:
     """Select points without waiting for a GPU."""
-    return Selection(mask, mask.nonzero()[:, 0] if mask.is_cpu else None)
+    return Selection(mask, mask.nonzero()[:, 0] if can_read(mask) else None)
 
 
 def wait_for_slots(*masks: Bool[Tensor, " N"]) -> list[Int[Tensor, " n"]]:

@@ -12,7 +12,7 @@ from retracker.legacy.lookout.net import Lookout
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory
-from retracker.models.network import Choice, Network
+from retracker.models.network import COMPILED, Choice, Network
 from retracker.models.refiner import Refiner
 from retracker.models.settings import RedetectionConfig
 from retracker.stages.config import NEEDS, TrackingConfig
@@ -117,7 +117,7 @@ class ReTracker(Network):
     def uncompiled(self) -> ReTracker:
         """This network for a short trial, whose size would take minutes to compile. It shares the weights."""
         net = copy(self)
-        for name in ("encode", "follow"):
+        for name in COMPILED:
             vars(net).pop(name, None)
         net.compiled = False
         return net

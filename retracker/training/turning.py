@@ -10,6 +10,7 @@ from torch import Tensor
 
 from retracker.models.network import Kept
 from retracker.stages.frame import Births
+from retracker.stages.selection import select
 from retracker.stages.turning import step as turning
 from retracker.types import FeaturePyramid, TrackState, chunk
 
@@ -39,5 +40,6 @@ class TurnTemplates:
     def turn(
         self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, " N"], turns: Any
     ) -> tuple[Any, TrackState]:
-        births = Births(xy=state.last.xy[0] * born[:, None], born=born, slots=born.nonzero()[:, 0])
-        return turning.turn(self.net.steerer, features, turns, state, births, self.net.tracking.turning)
+        births = Births(xy=state.last.xy[0] * born[:, None], born=born, slots=select(born).computed)
+        config = self.net.tracking.turning
+        return turning.turn(self.net.steerer, features, turns, state, births, config, may_wait=False)

@@ -8,7 +8,16 @@ import pytest
 import torch
 
 from retracker.losses import tracking as losses
-from retracker.types import CellGrid, DenseFlow, Estimate, FramePrediction, Prediction, Queries, VideoSample
+from retracker.types import (
+    CellGrid,
+    DenseFlow,
+    Estimate,
+    FramePrediction,
+    Prediction,
+    Queries,
+    VideoSample,
+    dataset_number,
+)
 
 CLASSES = 17  # of a 4 x 4 grid
 huber = partial(losses.refined_huber, decay=0.5, beta=1.0, occluded_weight=0.2, max_error=64.0, margin=0.25)
@@ -117,7 +126,8 @@ def test_confidence_means_visible_and_within_8_px_at_256_scale(offset, visible, 
 @pytest.mark.parametrize("term", [losses.occlusion_bce, losses.confidence_bce])
 def test_pseudo_labelled_clips_teach_no_visibility(term):
     for share, names in enumerate([("pseudo/a", "pseudo/b"), ("test/0", "pseudo/film/1"), ("a/0", "a/1")]):
-        arguments = predicted(replace(truth(clips=2), name=names))
+        numbers = torch.tensor([dataset_number(name) for name in names])
+        arguments = predicted(replace(truth(clips=2), dataset=numbers))
         assert losses.where_exact(*arguments, term=term, taught=["pseudo"]) == share / 2 * term(*arguments)
 
 

@@ -1,17 +1,14 @@
-"""What a training clip asks of a GPU: one pass of DINOv2, one wait, and gradients summed in float32."""
+"""What a training clip asks of a GPU: one pass of DINOv2, and gradients summed in float32."""
 
 from dataclasses import replace
 
 import pytest
 import torch
-from hydra.utils import instantiate
 from small_training import SMALL_NET
-from torch.overrides import TorchFunctionMode
 
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.losses.tracking import anchor_grid, occlusion_bce, where_exact
 from retracker.models.backbones.dino import DinoBody
 from retracker.models.network import takes_tokens
 from retracker.training.cost import count_encoding
@@ -70,37 +67,6 @@ def test_a_compiled_net_keeps_its_tokens_too():
     net = built("model=small")
     net.compile()
     assert takes_tokens(net)
-
-
-class Waits(TorchFunctionMode):
-    """Notes the calls that read numbers off a device, or copy numbers of Python onto it."""
-
-    READS = ("item", "tolist", "__bool__", "__int__", "__float__", "__index__", "nonzero", "cpu", "numpy")
-
-    def __init__(self):
-        super().__init__()
-        self.names = []
-
-    def __torch_function__(self, function, types, args=(), kwargs=None):
-        name = getattr(function, "__name__", "")
-        if name in (*self.READS, "new_tensor", "tensor", "as_tensor"):
-            self.names.append(name)
-        return function(*args, **(kwargs or {}))
-
-
-def test_a_clip_and_its_losses_wait_for_the_gpu_once():
-    net, batch = built("model.refiner.dense=true"), clip(3)
-    loss = instantiate(compose_config("train", []).module.loss, _convert_="all")
-
-    def learn():
-        prediction = net(batch.video, batch.queries, anchor_grid(batch, 4))
-        loss(prediction, batch, 0)
-        where_exact(prediction, batch, occlusion_bce, taught=["labels"])
-
-    learn()  # constants are copied once for a run
-    with Waits() as waits:
-        learn()
-    assert waits.names == ["tolist"]
 
 
 def test_gradients_do_not_pass_through_the_cache_of_autocast():

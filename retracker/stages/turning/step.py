@@ -38,8 +38,13 @@ def turn(
     network: TrackState,
     births: Births,
     config: TurningConfig,
+    *,
+    may_wait: bool = True,
 ) -> tuple[Turns | None, TrackState]:
-    """Estimate each point's angle in this frame, and give the network its templates for the next."""
+    """Estimate each point's angle in this frame, and give the network its templates for the next.
+
+    Unless the host ``may_wait`` to learn which points are lost, a GPU searches for all of them.
+    """
     if steerer is None or not config.enabled:
         return None, network
     state = admit(steerer, state, network, births)
@@ -60,7 +65,7 @@ def turn(
         fits = fit_of_angles(steerer, turns, chosen.take(look), chosen.take(cosines), chosen.take(in_doubt))
         turns = estimate_angles(turns, fits, probability, config)
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
-        turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
+        turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config, may_wait=may_wait)
         turned = at_angles(steerer, blend(turns, config), turns.belief.argmax(-1))
     return forget(with_turns(state, chosen, turns), with_templates(network, chosen, turned, xy), config)
 
@@ -176,6 +181,8 @@ def search(
     xy: Float[Tensor, "n 2"],
     allowed: Bool[Tensor, " n"],
     config: TurningConfig,
+    *,
+    may_wait: bool = True,
 ) -> tuple[Turns, Float[Tensor, "n 2"]]:
     """Move lost points that are known to turn to the best place that they can have reached, at any angle.
 
@@ -185,15 +192,18 @@ def search(
     is_due = is_due & (turns.turned_frames >= config.turned_frames)
     if select(is_due).is_empty:
         return turns, xy
-    [slots] = wait_for_slots(allowed & is_due & inside(xy, (features.height, features.width)))
+    wanted = allowed & is_due & inside(xy, (features.height, features.width))
+    slots = wait_for_slots(wanted)[0] if may_wait else select(wanted).computed
     map_size = steerer.maps[steerer.first_level][0].numel()
     for batch in batches(slots, max(1, SEARCHED_AT_ONCE // map_size)):
         looks = blend(turns.map(itemgetter(batch)), config)
         reach = config.search_speed * turns.lost_frames[batch]
         found, angle = best_places(steerer, features, looks, xy[batch], reach, config)
         belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
+        is_wanted = wanted[batch, None]
+        belief = belief.where(is_wanted, turns.belief[batch])
         turns = replace(turns, belief=turns.belief.index_copy(0, batch, belief))
-        xy = xy.index_copy(0, batch, found)
+        xy = xy.index_copy(0, batch, found.where(is_wanted, xy[batch]))
     return turns, xy
 
 
