@@ -22,7 +22,7 @@ ckpt_skip: [] # layers that start as without ckpt, as after you removed or resiz
 train_only: [] # layers that learn, while all others are frozen: [refiner.levels.2]; none: all that the model trains
 pretrained: auto # initial backbone weights: auto, none, or a path
 check_backbone: true # try a backbone of your own on the CPU before the run
-compile: false
+compile: auto # a GPU replays the step as a CUDA graph, which is fused in long runs; true: always fused, also on a CPU; false: neither
 attention: auto # attention kernel: auto (torch decides), math, flash, efficient, cudnn, or flash_attn (the package)
 recompute: # activation checkpointing: less memory, more time, the same gradients
   encode: 0 # number of frames per segment; 0: off
@@ -41,7 +41,7 @@ cache:
   _target_: retracker.data.cache.DiskCache
   folder: ${paths.cache_dir}/data
   limit_gb: 0 # size of the local disk cache of decoded files, shared by all processes of a machine; 0: off
-cache_tokens: false # keep DINOv2's tokens in that cache, too; it pays when clips repeat (data.distinct)
+cache_tokens: false # keep DINOv2's tokens in that cache, too; it pays when clips repeat (data.distinct); a replayed step computes them
 total_steps: 2000 # length of the training and of its learning-rate schedule; trainer.max_steps only stops earlier
 train_network: true # false: only fit parts to the weights ckpt, as +experiment=parts does
 finish: true # after the last step, fit each of part=[...] in this order, and write tracker.safetensors

@@ -63,7 +63,7 @@ from retracker.launch import DATE, MAY_SEARCH, REQUEUES
 from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.first import on_first_process
 from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu_memory_gib, launch_of
-from retracker.launch.place import ALONE, may_search, num_devices, place, run_id
+from retracker.launch.place import ALONE, may_search, num_devices, place, run_id, uses_gpu
 from retracker.launch.processes import recorded
 from retracker.launch.trainer import build_trainer
 from retracker.losses.booster import BoosterLoss
@@ -91,6 +91,7 @@ from retracker.training.overruled import check_parts_alone, check_start
 from retracker.training.parts.trainer import fit_interruptibly
 from retracker.training.pilot import Pilot
 from retracker.training.real_videos import RealVideoValidation
+from retracker.training.replaying import Replaying
 from retracker.training.resume import checkpoint_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.token_cache import cache_tokens
@@ -249,7 +250,7 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
         raise ValueError(
             f"recompute: only for trackers, which have frames; the net is a {type(net).__name__}"
         )
-    if cfg.compile:
+    if cfg.compile is True and not will_replay(cfg, net):
         net.compile()
     try:
         return module(net=net, net_config=net_config)
@@ -257,11 +258,18 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
         raise ValueError(f"module: {error}") from error
 
 
+def will_replay(cfg: DictConfig, net: nn.Module) -> bool:
+    """Whether the training step is to be a CUDA graph. Raises ValueError for an unknown ``compile``."""
+    if cfg.compile != "auto" and not isinstance(cfg.compile, bool):
+        raise ValueError(f"compile: expected auto, true or false, got {cfg.compile!r}")
+    return bool(cfg.compile) and isinstance(net, ReTracker) and uses_gpu(cfg.trainer.accelerator)
+
+
 def freeze_and_cache(net: nn.Module, cfg: DictConfig) -> None:
     """Apply ``train_only`` and ``cache_tokens``, which the saved configurations of 0.2.0 lack."""
     if "train_only" in cfg:
         train_only(net, cfg.train_only)
-    if "cache_tokens" in cfg and cfg.cache_tokens:
+    if "cache_tokens" in cfg and cfg.cache_tokens and not will_replay(cfg, net):
         cache_tokens(net, instantiate(cfg.cache))
 
 
@@ -329,6 +337,8 @@ def build_callbacks(cfg: DictConfig, net: nn.Module) -> list[pl.Callback]:
             f"{', '.join(wrong)}: only for trackers, and the net is a {type(net).__name__}; "
             "choose callbacks=booster"
         )
+    if will_replay(cfg, net):  # first, so that it frees the graphs' memory before others need it
+        chosen = {"replaying": Replaying(always_fuse=cfg.compile is True)} | chosen
     return [*chosen.values(), FirstValidation(), RunRecord(cfg.paths.output_dir, to_dict(cfg))]
 
 

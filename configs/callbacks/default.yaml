@@ -9,7 +9,7 @@ checkpoints:
 watchdog: # ends a hung process and writes its stack traces; off: ~callbacks.watchdog
   _target_: retracker.training.callbacks.Watchdog
   timeout_s: 600 # for a training batch, including the wait for data
-  slow_timeout_s: 1500 # for the first batch, the start of a validation, checkpoints; torch.distributed allows 1800
+  slow_timeout_s: 1500 # for batches that may be compiled, the start of a validation, checkpoints; torch.distributed allows 1800
   directory: ${paths.output_dir}/stacks
 throughput:
   _target_: retracker.training.throughput.Throughput

@@ -40,6 +40,7 @@ class Mixture:
         drawn = [cfg.data.train[name] for name in cfg.data.train if cfg.data.weights.get(name, 1.0)]
         is_stated = "crop" in transforms_of(cfg) or all(dataset.get("size") for dataset in drawn)
         self.has_one_size = is_stated and len({clips.size for clips in self.clips}) == 1
+        self.is_replayed = bool(cfg.compile)
         model = to_dict(cfg.model)
         net = check_tracker(build_outline(model))
         needs_data = not is_stock(model)
@@ -58,11 +59,14 @@ class Mixture:
     def seconds(self, launch: Launch, rates: Rates) -> float:
         """For a mean clip."""
         pairs = zip(self.clips, self.costs, strict=True)
-        return self.mean([cost.seconds(clips.num_frames, launch, rates) for clips, cost in pairs])
+        replayed = self.is_replayed
+        return self.mean([cost.seconds(x.num_frames, launch, rates, replayed=replayed) for x, cost in pairs])
 
     def peak_gib(self, launch: Launch) -> float:
         """A batch is padded to its longest clip."""
         num_frames = max(clips.num_frames for clips in self.clips)
+        if self.is_replayed:  # with a graph for each dataset, at most
+            return max(cost.replayed_bytes(num_frames, launch, len(self.clips)) for cost in self.costs) / GIB
         return max(cost.peak_bytes(num_frames, launch) for cost in self.costs) / GIB
 
 

@@ -42,8 +42,8 @@ class Preempted(Exception):
 class Checkpoints(pl.Callback):
     """Save the last ``keep`` states and the best by a validation metric; on a signal save and stop.
 
-    SIGTERM, SIGUSR1 and Ctrl-C are answered within two batches. A longer step or a validation is abandoned,
-    and repeated when the run resumes.
+    SIGTERM, SIGUSR1 and Ctrl-C are answered within two batches, or on a GPU a step later. A longer step or a
+    validation is abandoned, and repeated when the run resumes.
     If a state cannot be saved, the earlier files stay and training goes on. It raises OSError after
     ``max_failures`` in a row, or if the last state of the run cannot be saved.
     """
@@ -246,7 +246,7 @@ class Watchdog(pl.Callback):
     """End a process that makes no progress, with the stacks of all its threads, so that it can be restarted.
 
     ``timeout_s`` limits a batch and the wait for the next one; ``slow_timeout_s`` what takes longer: the
-    start, the first batch (compilation), the first of a validation, and saving. Other processes then fail for
+    start, a batch that may be compiled, the first of a validation, and saving. Other processes then fail for
     lack of their peer, or are ended by their own watchdogs.
     """
 
@@ -273,7 +273,9 @@ class Watchdog(pl.Callback):
         self._note(trainer, "waiting for the first batch", slow=True)
 
     def on_train_batch_start(self, trainer, pl_module, batch, batch_idx) -> None:
-        self._note(trainer, f"in training batch {batch_idx}", slow=not self._warm)
+        replay = getattr(pl_module, "replay", None)
+        may_compile = not self._warm or (replay is not None and replay.way == "fused")
+        self._note(trainer, f"in training batch {batch_idx}", slow=may_compile)
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:
         self._warm = True

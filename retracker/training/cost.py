@@ -24,6 +24,10 @@ from retracker.types import FeaturePyramid, FramePrediction, Noise
 NUM_ENCODED = 8  # frames that are counted together, so that reading the weights weighs as little as in a clip
 NUM_COMPUTED = 2  # the same, where they are really computed
 COPIES_OF_TRAINED = 4  # beside a trained weight: its gradient, its average, and Adam's two moments
+COPIES_TO_REPLAY = (
+    4  # and on a GPU: the gradient as it is handed over, and the weight and moments to go back to
+)
+POOL_FACTOR = 1.1  # a graph's pool cannot give back the blocks that are too small to be used again
 
 
 class Rates(NamedTuple):
@@ -32,11 +36,12 @@ class Rates(NamedTuple):
     flops: float  # per second
     traffic: float  # bytes per second, to and from the GPU's memory
     operators: float  # that the host launches per second
+    replayed_operators: float  # per second that a graph starts, beside their work
 
 
 # An A100 peaks at 312 TFLOP/s in bf16, and at 1.6 (40 GB) or 2.0 TB/s (80 GB).
-FAST = Rates(flops=0.5 * 312e12, traffic=0.8 * 2.0e12, operators=1 / 10e-6)
-SLOW = Rates(flops=0.2 * 312e12, traffic=0.5 * 1.6e12, operators=1 / 20e-6)
+FAST = Rates(flops=0.5 * 312e12, traffic=0.8 * 2.0e12, operators=1 / 10e-6, replayed_operators=1 / 1.5e-6)
+SLOW = Rates(flops=0.2 * 312e12, traffic=0.5 * 1.6e12, operators=1 / 20e-6, replayed_operators=1 / 3e-6)
 
 
 class Launch(NamedTuple):
@@ -59,9 +64,12 @@ class Work:
         """The work of one frame, done for so many frames in so many calls."""
         return Work(self.flops * num_frames, self.traffic * num_frames, self.operators * num_calls)
 
-    def seconds(self, rates: Rates) -> float:
-        """As long as the GPU works, or as the host needs to launch that work, whichever is more."""
-        return max(self.flops / rates.flops + self.traffic / rates.traffic, self.operators / rates.operators)
+    def seconds(self, rates: Rates, *, replayed: bool) -> float:
+        """As long as the GPU works, or without a graph as the host needs to launch that, if it is longer."""
+        working = self.flops / rates.flops + self.traffic / rates.traffic
+        if replayed:
+            return working + self.operators / rates.replayed_operators
+        return max(working, self.operators / rates.operators)
 
 
 class Stage(NamedTuple):
@@ -82,6 +90,7 @@ class FrameCost:
     follow: Stage
     state_bytes: int
     weight_bytes: int
+    trained_bytes: int  # of the weights that learn
 
     def passes(self, num_frames: int, launch: Launch) -> list[Work]:
         """The work of one batch. Its parts hardly overlap: a GPU's queue is short beside them."""
@@ -94,9 +103,10 @@ class FrameCost:
         encoding = [work.repeated(frames, num_segments) for work in encode]
         return encoding + [work.repeated(frames, num_frames) for work in follow]
 
-    def seconds(self, num_frames: int, launch: Launch, rates: Rates) -> float:
+    def seconds(self, num_frames: int, launch: Launch, rates: Rates, *, replayed: bool) -> float:
         """For each clip."""
-        return sum(work.seconds(rates) for work in self.passes(num_frames, launch)) / launch.batch_size
+        passes = self.passes(num_frames, launch)
+        return sum(work.seconds(rates, replayed=replayed) for work in passes) / launch.batch_size
 
     def peak_bytes(self, num_frames: int, launch: Launch) -> float:
         """Rather too many: not all of these are held at the same time."""
@@ -106,6 +116,12 @@ class FrameCost:
         clip += self.follow.activation_bytes  # the gradients of the frame at hand
         clip += ceil(num_frames / (launch.follow or num_frames)) * self.state_bytes
         return self.weight_bytes + launch.batch_size * clip
+
+    def replayed_bytes(self, num_frames: int, launch: Launch, num_graphs: int) -> float:
+        """The same with graphs. They share one pool for their activations, but each has its own gradients."""
+        activations = self.peak_bytes(num_frames, launch) - self.weight_bytes
+        copies = (COPIES_TO_REPLAY + num_graphs) * self.trained_bytes
+        return self.weight_bytes + copies + POOL_FACTOR * activations
 
 
 def frame_cost(
@@ -117,7 +133,8 @@ def frame_cost(
     would take minutes in bf16. Its memory is overestimated.
     """
     weights = list(net.parameters())
-    weight_bytes = sum(x.nbytes * (1 + COPIES_OF_TRAINED * x.requires_grad) for x in weights)
+    trained_bytes = sum(x.nbytes for x in weights if x.requires_grad)
+    weight_bytes = sum(x.nbytes for x in weights) + COPIES_OF_TRAINED * trained_bytes
     autocast = torch.autocast("cpu", torch.bfloat16, enabled=mixed, cache_enabled=False)
     without_data = FakeTensorMode(allow_non_fake_inputs=True)
     if needs_data:
@@ -131,7 +148,7 @@ def frame_cost(
     with without_data:
         follow, state_bytes = count_following(net, features, num_points, autocast)
     net.zero_grad()
-    return FrameCost(frozen, encode, follow, state_bytes, weight_bytes)
+    return FrameCost(frozen, encode, follow, state_bytes, weight_bytes, trained_bytes)
 
 
 def count_encoding(
@@ -157,7 +174,7 @@ def count_encoding(
 def count_following(
     net: Network, features: FeaturePyramid, num_points: int, autocast: torch.autocast
 ) -> tuple[Stage, int]:
-    """The mean of a frame in which points are born and of one in which none is; the bytes of the state."""
+    """The mean of two frames, and the bytes of the state. On a GPU, any frame is ready for births."""
     xy = torch.zeros(1, num_points, 2)
     born = torch.zeros(1, num_points, dtype=torch.bool)
     noise = Noise(choice=xy[..., 0], jitter=xy, drop=xy[..., 0])
@@ -165,7 +182,7 @@ def count_following(
         with autocast:
             first, state = net.step(features, None, xy, born, noise, births=True)
             bytes_before = counter.live_bytes
-            second, state = net.step(features, state, xy, born, noise, births=False)
+            second, state = net.step(features, state, xy, born, noise, births=True)
         forward = counter.take()
         activation_bytes = counter.live_bytes - bytes_before
         propagate([*supervised_outputs(first), *supervised_outputs(second), *state.tensors()])

@@ -8,27 +8,40 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pytorch_lightning as pl
 import torch
-from jaxtyping import Float, UInt8
+from jaxtyping import Float, Int, UInt8
 from torch import Tensor, distributed, nn
 from torch.func import functional_call
 from torch.optim import Optimizer
 
 from retracker.checkpoint import FORMAT_VERSION
 from retracker.checkpoint.packages import packages_of
+from retracker.geometry.coords import can_read
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.tracks import pck_scores, tapvid_scores
+from retracker.models.network import Network
 from retracker.training.optimisation import Optimisation
 from retracker.training.optimiser_state import with_hyperparameters
+from retracker.training.replay import Replay, Scored
 from retracker.training.turning import TurnTemplates
-from retracker.types import Prediction, Queries, VideoSample
+from retracker.training.undo import LateRead, Undo
+from retracker.types import Prediction, Queries, Tracks, VideoSample
 
 log = logging.getLogger(__name__)
 MAX_SAVED_STATES = 10  # of skipped steps: each is as large as the net
+
+
+class StepCheck(NamedTuple):
+    """Whether a step is to be skipped, and what is saved of it then."""
+
+    step: int
+    batches: list[tuple[tuple[str, ...], dict[str, Tensor]]]  # clip names and loss terms of each
+    gradient: Float[Tensor, ""]  # its norm
+    votes: LateRead  # the ranks on which a value is not finite, and those that want to stop
 
 
 class NetModule(pl.LightningModule, ABC):
@@ -49,10 +62,12 @@ class NetModule(pl.LightningModule, ABC):
         self.average = WeightAverage(net, ema_decay)
         self.train_means, self.val_means = ClipMeans(), ClipMeans()
         self.wants_to_stop = False  # a callback may set it on any rank before the optimiser's step
-        self.all_stop = False  # whether some rank wanted to stop in the last step
+        self.all_stop = False  # whether some rank is known to want that; it changes only within a step
+        self._is_stop_voted = False
         # Clip names and loss terms of the batches of this step.
         self._batches: list[tuple[tuple[str, ...], dict[str, Tensor]]] = []
         self._skip = False  # whether the optimiser's step is to be skipped
+        self._unsettled: tuple[StepCheck, Undo] | None = None  # the last step, until its votes are read
 
     @abstractmethod
     def compute_loss(self, batch: Any) -> tuple[object, Tensor, dict[str, Tensor]]:
@@ -80,24 +95,46 @@ class NetModule(pl.LightningModule, ABC):
 
     def on_before_optimizer_step(self, optimizer: Optimizer) -> None:
         """Skip the step on all ranks if a loss or gradient is not finite on one of them."""
+        self._settle()
         norm = nn.utils.get_total_norm(p.grad for p in self.net.parameters() if p.grad is not None)
         batches, self._batches = self._batches, []
         values = torch.stack([*(terms["loss"] for _, terms in batches), norm])
-        # The only thing that ranks exchange in a step beside gradients, and the only wait for the GPU.
-        flags = torch.stack([~values.isfinite().all(), norm.new_full((), self.wants_to_stop).bool()]).float()
+        # The only thing that ranks exchange in a step beside gradients.
+        votes = torch.stack([~values.isfinite().all(), norm.new_full((), self.wants_to_stop).bool()]).float()
         if self.trainer.world_size > 1:
-            distributed.all_reduce(flags)
-        self._skip, self.all_stop = (flag > 0 for flag in flags.tolist())
-        if not self._skip:
+            distributed.all_reduce(votes)
+        check = StepCheck(self.global_step, batches, norm, LateRead(votes))
+
+        if not (can_read(votes) or self._is_logged()):  # to log, the host waits anyway
+            self._unsettled = check, Undo(optimizer, votes[0] > 0)
+        elif not self._passes(check):
+            self._skip, self.train_means = True, ClipMeans()
+            optimizer.zero_grad(set_to_none=True)  # without gradients the optimiser changes nothing
+        elif self._is_logged():
+            self._log_step(norm)
+        self.all_stop = self._is_stop_voted
+
+    def _passes(self, check: StepCheck) -> bool:
+        """Read the votes on a step, and tell the guard."""
+        num_not_finite, num_stopping = check.votes.tolist()
+        self._is_stop_voted |= num_stopping > 0
+        if not num_not_finite:
             self.guard.in_a_row = 0
-            if self._is_logged():
-                self._log_step(norm)
+            return True
+        names, terms = next((b for b in check.batches if not b[1]["loss"].isfinite()), check.batches[-1])
+        terms = terms | {"gradient": check.gradient}
+        self.guard.skip_step(self.net, terms, names, check.step, self.global_rank)
+        return False
+
+    def _settle(self) -> None:
+        """Finish a step whose votes were not read yet: before the next, a validation, saving or the end."""
+        if self._unsettled is None:
             return
-        self.train_means = ClipMeans()
-        optimizer.zero_grad(set_to_none=True)  # without gradients the optimiser changes nothing
-        names, terms = next((b for b in batches if not b[1]["loss"].isfinite()), batches[-1])
-        place = f"step{self.global_step}_rank{self.global_rank}"
-        self.guard.skip_step(self.net, terms | {"gradient": norm}, names, place)
+        (check, undo), self._unsettled = self._unsettled, None
+        if self._passes(check):
+            self.average.update(self.net)
+        else:
+            undo.restore_optimiser()
 
     def _log_step(self, gradient: Tensor) -> None:
         means = self.train_means.take(self.trainer.world_size)
@@ -112,9 +149,17 @@ class NetModule(pl.LightningModule, ABC):
     def optimizer_step(self, epoch: int, batch_idx: int, optimizer, optimizer_closure=None) -> None:
         """Also update the average: callbacks save before this module's ``on_train_batch_end``."""
         super().optimizer_step(epoch, batch_idx, optimizer, optimizer_closure)
-        if not self._skip:
+        if self._unsettled is not None:
+            self._unsettled[1].restore_weights_if_void()
+        elif not self._skip:
             self.average.update(self.net)
         self._skip = False
+
+    def on_validation_start(self) -> None:
+        self._settle()
+
+    def on_train_end(self) -> None:
+        self._settle()
 
     def add_validation_scores(self, scores: Mapping[str, Tensor]) -> None:
         """Add the scores of a batch: one value per sample, or one for all of them."""
@@ -126,6 +171,7 @@ class NetModule(pl.LightningModule, ABC):
 
     def configure_optimizers(self) -> dict:
         optimizer, schedule = self.optimisation(self.net, step_size(self.trainer).clips)
+        optimizer.register_state_dict_pre_hook(lambda _: self._settle())  # on_save_checkpoint comes too late
         return {"optimizer": optimizer, "lr_scheduler": {"scheduler": schedule, "interval": "step"}}
 
     def on_save_checkpoint(self, checkpoint: dict) -> None:
@@ -158,6 +204,8 @@ class Supervision:
 class TrackingModule(NetModule):
     """Train a tracker on clips; an image pair is a clip of two frames."""
 
+    net: Network
+
     def __init__(
         self,
         net: nn.Module,
@@ -171,6 +219,7 @@ class TrackingModule(NetModule):
         super().__init__(net, net_config, loss, optimisation, ema_decay, guard)
         self.supervision = supervision
         self.stages = {"between_frames": TurnTemplates(net)} if supervision.turn_templates else {}
+        self.replay: Replay | None = None  # of the objective; ``Replaying`` sets it on a GPU
 
     def on_train_batch_start(self, batch: VideoSample, batch_idx: int) -> None:
         """Seed dropout by step and clips, so that processes differ in it and a resumed run repeats it."""
@@ -179,18 +228,23 @@ class TrackingModule(NetModule):
         np.random.seed(seed)  # published backbones also skip layers by these two
         random.seed(seed)
 
-    def compute_loss(self, batch: VideoSample) -> tuple[Prediction, Tensor, dict[str, Tensor]]:
+    def compute_loss(self, batch: VideoSample) -> Scored:
+        step = self._step_on_device()
+        return self.objective(self.net, batch, step) if self.replay is None else self.replay(batch, step)
+
+    def objective(self, net: Network, batch: VideoSample, step: Int[Tensor, ""]) -> Scored:
+        """Track a batch, and score that. A graph replays this, so only tensors may differ between steps."""
         num_anchors = self.supervision.num_anchors if batch.flow is not None else 0
         anchors = anchor_grid(batch, num_anchors) if num_anchors else None
-        visible = batch.visible if self.global_step < self.supervision.forced_writes_until else None
+        visible = batch.visible.float().where(step < self.supervision.forced_writes_until, torch.nan)
         given = {"anchors": anchors, "noise": batch.noise, "true_visible": visible}
-        prediction = self.net(batch.video, batch.queries, **given, **self.stages)
-        return prediction, *self._loss(prediction, batch)
+        prediction = net(batch.video, batch.queries, **given, **self.stages)
+        return prediction, *self._loss(prediction, batch, step)
 
     def validation_step(self, batch: VideoSample, batch_idx: int) -> dict[str, Prediction]:
         """Returns the prediction for the callbacks that draw it."""
         prediction = self.predict(batch.video, batch.queries)
-        loss, _ = self._loss(prediction, batch)
+        loss, _ = self._loss(prediction, batch, self._step_on_device())
         if batch.labelled.any():  # else a clip that only keeps this rank in step with the others
             scores = pck_scores(prediction, batch) | tapvid_scores(prediction, batch)
             self.add_validation_scores(scores | {"loss": loss})
@@ -204,15 +258,20 @@ class TrackingModule(NetModule):
         """Track with the averaged weights."""
         return functional_call(self.net, self.average.weights, (video, queries), self.stages)
 
-    def training_scores(self, prediction: Prediction, batch: VideoSample) -> Mapping[str, Tensor]:
+    def training_scores(self, prediction: Tracks, batch: VideoSample) -> Mapping[str, Tensor]:
         return pck_scores(prediction, batch)
 
     def num_frames(self, batch: VideoSample) -> int:
         return batch.video.shape[1]
 
-    def _loss(self, prediction: Prediction, batch: VideoSample) -> tuple[Tensor, dict[str, Tensor]]:
+    def _loss(
+        self, prediction: Prediction, batch: VideoSample, step: Int[Tensor, ""]
+    ) -> tuple[Tensor, dict[str, Tensor]]:
         with torch.autocast(self.device.type, enabled=False):  # coordinates and logarithms
-            return self.loss(prediction, batch, self.global_step)
+            return self.loss(prediction, batch, step)
+
+    def _step_on_device(self) -> Int[Tensor, ""]:
+        return torch.full((), self.global_step, device=self.device)
 
 
 class WeightAverage:
@@ -265,14 +324,16 @@ class NonFiniteGuard:
     def __init__(self, patience: int, directory: str) -> None:
         self.patience, self.directory = patience, Path(directory)
         self.in_a_row = 0
+        self.skipped: list[int] = []  # the steps, since this process started
 
     def skip_step(
-        self, net: nn.Module, terms: Mapping[str, Tensor], names: tuple[str, ...], place: str
+        self, net: nn.Module, terms: Mapping[str, Tensor], names: tuple[str, ...], step: int, rank: int
     ) -> None:
-        """Save net, terms and clip names as ``<place>.pt``. Raises NonFiniteLoss after ``patience``."""
+        """Save net, terms and clip names. Raises NonFiniteLoss after ``patience``."""
         self.in_a_row += 1
+        self.skipped.append(step)
         values = {name: float(value.detach()) for name, value in terms.items()}
-        path = self.directory / f"{place}.pt"
+        path = self.directory / f"step{step}_rank{rank}.pt"
         saved = f"see {path}"
         try:
             self.directory.mkdir(parents=True, exist_ok=True)

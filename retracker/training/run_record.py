@@ -45,24 +45,19 @@ class RunRecord(pl.Callback):
     def __init__(self, directory: str, config: dict) -> None:
         self.directory, self.config = Path(directory), config
         self._record: dict | None = None  # on rank 0, while it trains
-        self._in_a_row, self._written = 0, 0.0
+        self._skipped_earlier: list[int] = []  # steps, in other starts
+        self._written = 0.0
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         hosts = of_all_ranks(socket.gethostname(), trainer.world_size)
-        self._in_a_row = pl_module.guard.in_a_row
         if trainer.is_global_zero:
             start = describe_start(trainer) | {"hosts": sorted(set(hosts)), "hardware": hardware()}
             self._record = add_start(read_record(self.directory), self.config, start)
+            self._skipped_earlier = self._record["refused_steps"]
             self._write(trainer, self._record)
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:
-        if self._record is None:
-            return
-        if pl_module.guard.in_a_row > self._in_a_row:
-            skipped = [*self._record["refused_steps"], trainer.global_step - 1]
-            self._record["refused_steps"] = skipped[-MAX_SKIPPED:]
-        self._in_a_row = pl_module.guard.in_a_row
-        if time.monotonic() - self._written > UPDATE_S:
+        if self._record is not None and time.monotonic() - self._written > UPDATE_S:
             self._write(trainer, self._record)
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
@@ -93,6 +88,8 @@ class RunRecord(pl.Callback):
         start["last_step"], start["ended"] = trainer.global_step, now()
         record["status"] = "running" if start["exit"] is None else start["exit"].partition(":")[0]
         record["steps"], record["planned_steps"] = trainer.global_step, trainer.max_steps
+        skipped = self._skipped_earlier + trainer.lightning_module.guard.skipped
+        record["refused_steps"] = skipped[-MAX_SKIPPED:]
         record["total_clips"] = sum(
             one["clips_per_step"] * (one["last_step"] - one["first_step"]) for one in record["starts"]
         )

@@ -14,7 +14,6 @@ import torch
 from retracker.host import MEGABYTE, peak_memory, resident_mb
 
 PHASES = ("data", "forward_backward", "optimiser", "validation", "saving")
-ON_DEVICE = ("forward_backward", "optimiser")  # queued by the host: only the GPU knows how long they take
 MAX_MARKS = 4096  # that are kept before they are added up
 
 
@@ -122,7 +121,10 @@ class Mark(NamedTuple):
 
 
 class Timeline:
-    """Time spent in phases; on a GPU measured by events, which need no synchronisation until ``take``."""
+    """Time spent in phases; on a GPU measured by events, which need no synchronisation until ``take``.
+
+    The host runs ahead of a GPU, so its own wait for a batch counts only as far as the GPU is idle.
+    """
 
     def __init__(self, device: torch.device) -> None:
         self.on_gpu = device.type == "cuda"
@@ -152,7 +154,7 @@ class Timeline:
             self._marks[-1].device.synchronize()
         for begin, end in pairwise(self._marks):
             seconds = end.host - begin.host
-            if begin.phase in ON_DEVICE and begin.device is not None and end.device is not None:
+            if begin.device is not None and end.device is not None:
                 seconds = begin.device.elapsed_time(end.device) / 1000  # ms
             self._seconds[begin.phase] += seconds
         self._marks = self._marks[-1:]

@@ -202,7 +202,7 @@ def test_the_watchdog_does_not_count_time_in_which_the_process_was_suspended(mon
 def test_states_of_skipped_steps_do_not_fill_the_disk(tmp_path):
     guard = NonFiniteGuard(patience=99, directory=str(tmp_path))
     for step in range(MAX_SAVED_STATES + 3):
-        guard.skip_step(torch.nn.Linear(1, 1), {"loss": torch.tensor(nan)}, ("clip",), f"step{step}")
+        guard.skip_step(torch.nn.Linear(1, 1), {"loss": torch.tensor(nan)}, ("clip",), step, 0)
     assert len(list(tmp_path.iterdir())) == MAX_SAVED_STATES
 
 

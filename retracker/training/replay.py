@@ -1,0 +1,229 @@
+"""A tracker's training step as a graph: forward pass, loss and backward pass are replayed in one launch.
+
+Python takes longer to launch the operators of a step than a GPU takes to compute them. A replay returns a
+loss whose backward pass only hands over the gradients, so DDP, accumulation and the optimiser see no change.
+"""
+
+import logging
+import random
+import traceback
+from collections.abc import Callable, Hashable, Mapping
+from contextlib import AbstractContextManager
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+import torch._functorch.config
+from jaxtyping import Float, Int
+from torch import Tensor, nn
+
+from retracker.graphs import CudaGraphs
+from retracker.models.network import Network
+from retracker.types import TensorStruct, Tracks, VideoSample
+
+log = logging.getLogger(__name__)
+MAX_SHAPES = 16  # of batches; each needs a graph of its own
+# Relative differences from the plain step that pass for rounding. Fused kernels round at other places, and a
+# point that then takes another match has another gradient.
+LOSS_TOLERANCE = 0.05
+GRADIENT_TOLERANCE = 0.5
+Scored = tuple[Tracks, Float[Tensor, ""], dict[str, Float[Tensor, ""]]]  # tracks, their loss, and its terms
+Objective = Callable[[Network, VideoSample, Int[Tensor, ""]], Scored]  # of a net, a batch and the step
+
+
+@dataclass(frozen=True, kw_only=True)
+class Inputs(TensorStruct):
+    """All that differs from one step to the next, apart from the weights."""
+
+    batch: VideoSample
+    step: Int[Tensor, ""]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outputs:
+    """What a step computes."""
+
+    tracks: Tracks
+    loss: Float[Tensor, ""]
+    terms: Mapping[str, Float[Tensor, ""]]
+    gradients: Mapping[str, Tensor]  # of the weights that the loss depends on
+
+
+class NotReplayable(Exception):
+    """A graph would not compute what the plain step does."""
+
+
+class Replay:
+    """Stands in for the ``objective`` of a net, with a graph for each shape of batches.
+
+    With ``fuse``, Inductor compiles the net first. Each new graph is compared with the plain step. Where
+    fusing fails, the step is replayed without it, and where that fails, it runs plainly.
+    """
+
+    def __init__(self, objective: Objective, net: Network, graphs: CudaGraphs, *, fuse: bool) -> None:
+        self._objective, self._net, self._recorder = objective, net, graphs
+        self._twins = [twin_of(net)]  # the nets that may be replayed, the fastest last
+        if fuse:
+            self._twins.append(twin_of(net))
+            self._twins[-1].compile(options={"fallback_random": True})  # dropout as in the plain step
+        self._shapes: set[Hashable] = set()  # all that were seen
+        self._inputs: dict[Hashable, Inputs] = {}  # of the shapes that passed the comparison
+        self._graphs: dict[Hashable, Callable[[], Outputs]] = {}
+
+    @property
+    def way(self) -> str:
+        """How the step runs now."""
+        return ("plain", "replayed", "fused")[len(self._twins)]
+
+    def __call__(self, batch: VideoSample, step: Int[Tensor, ""]) -> Scored:
+        """As the objective, but only the loss has a gradient. The next call overwrites the tracks."""
+        inputs = Inputs(batch=batch, step=step)
+        shape = tuple((x.shape, x.dtype) for x in inputs.tensors())
+        if self._twins and shape not in self._inputs:
+            self._prepare(shape, inputs)
+        if shape not in self._inputs:
+            return self._objective(self._net, batch, step)
+
+        outputs = self._replay(shape, inputs)
+        weights = map(self._net.get_parameter, outputs.gradients)
+        loss = KnownGradients.apply(outputs.loss, list(outputs.gradients.values()), *weights)
+        return outputs.tracks, loss, {name: value.clone() for name, value in outputs.terms.items()}
+
+    def release(self) -> None:
+        """Free the memory of all graphs. The next batch of each shape is compared and captured anew."""
+        self._inputs.clear()
+        self._drop_graphs()
+
+    def _replay(self, shape: Hashable, inputs: Inputs) -> Outputs:
+        for own, given in zip(self._inputs[shape].tensors(), inputs.tensors(), strict=True):
+            own.copy_(given)
+        return self._graphs[shape]()
+
+    def _prepare(self, shape: Hashable, inputs: Inputs) -> None:
+        """Capture the fastest graph that agrees with the plain step on this batch, if there is one."""
+        self._shapes.add(shape)
+        if len(self._shapes) > MAX_SHAPES:
+            return self._go_on_plainly(f"its batches come in more than {MAX_SHAPES} shapes")
+        self._drop_graphs()  # the plain step needs their memory
+        host_random = host_random_state(inputs.step.device)
+        with same_random_numbers(inputs.step.device):
+            expected = differentiate(self._objective, self._twins[0], inputs)
+            if host_random_state(inputs.step.device) != host_random:
+                return self._go_on_plainly("it draws random numbers on the host")
+        if not nn.utils.get_total_norm([expected.loss, *expected.gradients.values()]).isfinite():
+            return self.release()  # there is nothing to compare: the next batch will tell
+
+        while self._twins:
+            try:
+                return self._try(shape, inputs, expected)
+            except Exception as error:  # noqa: BLE001 -- Inductor, CUDA and users' parts raise all kinds
+                failed, why = self.way, describe(error)
+                self._twins.pop()
+                instead = "is replayed without that" if self._twins else "runs plainly"
+                log.warning("the training step cannot be %s, and %s: %s", failed, instead, why)
+            self.release()
+        return None
+
+    def _try(self, shape: Hashable, inputs: Inputs, expected: Outputs) -> None:
+        # A graph would keep the names of one batch, so a step that reads them must fail.
+        own = replace(inputs, batch=replace(inputs.batch, name=None)).map(Tensor.clone)  # type: ignore[arg-type]
+        step = partial(differentiate, self._objective, self._twins[-1])
+        with same_random_numbers(inputs.step.device):
+            if self._twins[-1].compiled:
+                step(own)  # Inductor times its kernels, for which it waits
+            self._recorder.rehearse(step, own)
+        self._inputs[shape] = own
+        # The largest first: the others then fit into its blocks of memory.
+        for known in sorted(self._inputs, key=lambda known: -self._inputs[known].batch.video.numel()):
+            self._graphs[known] = self._recorder.capture(step, self._inputs[known])
+        with same_random_numbers(inputs.step.device):
+            check_agreement(self._replay(shape, inputs), expected)
+
+    def _go_on_plainly(self, why: str) -> None:
+        log.warning("the training step cannot be replayed, and runs plainly: %s", why)
+        self._twins.clear()
+        self.release()
+
+    def _drop_graphs(self) -> None:
+        self._graphs.clear()
+        self._recorder.release()
+
+
+def differentiate(objective: Objective, net: Network, inputs: Inputs) -> Outputs:
+    """The forward and the backward pass."""
+    weights = {name: weight for name, weight in net.named_parameters() if weight.requires_grad}
+    # No backward pass runs under autocast, but a compiled one would by default.
+    with torch._functorch.config.patch(backward_pass_autocast="off"):
+        prediction, loss, terms = objective(net, inputs.batch, inputs.step)
+        with torch.autocast(loss.device.type, enabled=False):
+            gradients = torch.autograd.grad(loss, list(weights.values()), allow_unused=True)
+    tracks = Tracks(tracks=prediction.tracks, visible=prediction.visible, confidence=prediction.confidence)
+    return Outputs(
+        tracks=tracks.detach(),
+        loss=loss.detach(),
+        terms={name: value.detach() for name, value in terms.items()},
+        gradients={name: x for name, x in zip(weights, gradients, strict=True) if x is not None},
+    )
+
+
+class KnownGradients(torch.autograd.Function):
+    """A loss as a function of the weights, whose gradients are computed already."""
+
+    @staticmethod
+    def forward(ctx: Any, loss: Tensor, gradients: list[Tensor], *_weights: Tensor) -> Tensor:
+        ctx.gradients = gradients
+        return loss.clone()
+
+    @staticmethod
+    def backward(ctx: Any, factor: Tensor) -> tuple[Tensor | None, ...]:  # type: ignore[override]
+        gradients, ctx.gradients = ctx.gradients, None  # Lightning keeps the loss, which must not keep a pool
+        return None, None, *torch._foreach_mul(gradients, factor)
+
+
+def twin_of(net: Network) -> Network:
+    """A copy that shares the memory of the weights, but not their place in autograd, where DDP listens."""
+    shared: dict[int, Any] = {id(buffer): buffer for buffer in net.buffers()}
+    shared |= {id(weight): nn.Parameter(weight.detach(), weight.requires_grad) for weight in net.parameters()}
+    return deepcopy(net, shared)
+
+
+def check_agreement(found: Outputs, expected: Outputs) -> None:
+    """Raise NotReplayable unless loss and gradients are the same up to rounding."""
+    if found.gradients.keys() != expected.gradients.keys():
+        raise NotReplayable("other weights get gradients than in the plain step")
+    for name, ours, theirs, tolerance in (
+        ("loss", [found.loss], [expected.loss], LOSS_TOLERANCE),
+        ("gradient", [*found.gradients.values()], [*expected.gradients.values()], GRADIENT_TOLERANCE),
+    ):
+        difference = nn.utils.get_total_norm(torch._foreach_sub(ours, theirs))
+        size = nn.utils.get_total_norm(theirs)
+        log.debug("the %s of the graph differs by %.2g of %.2g", name, difference, size)
+        if not difference <= tolerance * size:
+            raise NotReplayable(f"its {name} differs from that of the plain step by {difference / size:.0%}")
+
+
+def same_random_numbers(device: torch.device) -> AbstractContextManager:
+    """A block after which a GPU draws the same random numbers again."""
+    return torch.random.fork_rng([device] if device.type == "cuda" else [])
+
+
+def host_random_state(device: torch.device) -> tuple:
+    """What changes when Python, NumPy or torch draws a number anywhere but on the device."""
+    _, keys, position, *_ = np.random.get_state()
+    of_torch = None if device.type == "cpu" else torch.get_rng_state().numpy().tobytes()
+    return random.getstate(), np.asarray(keys).tobytes(), position, of_torch
+
+
+def describe(error: Exception) -> str:
+    """An error in one line, with the last place outside torch through which it came."""
+    if isinstance(error, NotReplayable):
+        return str(error)
+    of_torch = Path(torch.__file__).parent
+    frames = traceback.extract_tb(error.__traceback__)
+    *_, place = (frame for frame in frames if not Path(frame.filename).is_relative_to(of_torch))
+    first_line = str(error).strip().partition("\n")[0]
+    return f"{type(error).__name__} in {place.filename}, line {place.lineno}: {first_line}"
