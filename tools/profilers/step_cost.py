@@ -2,7 +2,10 @@
 
 What each part of a training step costs, with the configuration of retracker.train: seconds (medians),
 operations as far as torch counts them, and memory. Batches are made in this process ("data, one process").
-On a GPU every timed part is synchronised. --against: shows an earlier --json beside this run, with ratios.
+On a GPU every timed part is synchronised. There a whole step is also timed plainly, replayed as a CUDA
+graph, and fused by Inductor first. That takes minutes, and compile=false leaves it out.
+--cotracker FOLDER: also CoTracker3 online on the same clips, from a copy of its repository.
+--against: shows an earlier --json beside this run, with ratios.
 --processor-time: CPU time of all threads instead of wall time, for machines that others use, too.
 """
 
@@ -16,6 +19,7 @@ from pathlib import Path
 
 import torch
 from omegaconf import DictConfig
+from profilers.cotracker_step import cotracker_step
 from rich.console import Console
 from rich.table import Table
 from torch import Tensor, nn
@@ -24,12 +28,15 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command
+from retracker.data.datamodule import DataModule
 from retracker.devices import time_when_done
+from retracker.graphs import CudaGraphs
 from retracker.host import MEGABYTE
 from retracker.launch.place import choose_precision, uses_gpu
 from retracker.options import add_training_device, training_overrides
 from retracker.shell import check_positive
-from retracker.train import build_data, build_module, set_up_process
+from retracker.train import build_data, build_module, set_up_process, will_replay
+from retracker.training.replay import Replay
 from retracker.training.run_record import changes
 from retracker.training.throughput import peak_memory_mb
 from retracker.types import TensorStruct
@@ -52,23 +59,27 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--json", type=Path)
     parser.add_argument("--against", type=Path)
     parser.add_argument("--processor-time", action="store_true")
+    parser.add_argument("--cotracker", type=Path)
     add_training_device(parser)
     arguments, overrides = parser.parse_known_args(words)
     overrides += training_overrides(arguments.device)
     check_positive("--repeats", arguments.repeats)
     before = None if arguments.against is None else read_report(arguments.against)
     clock = time.process_time if arguments.processor_time else time.perf_counter
-    report = {"overrides": overrides, **measure(compose_config("train", overrides), arguments.repeats, clock)}
+    cfg = compose_config("train", overrides)
+    report = {"overrides": overrides, **measure(cfg, arguments.repeats, clock, arguments.cotracker)}
     if arguments.json is not None:
         arguments.json.parent.mkdir(parents=True, exist_ok=True)
         arguments.json.write_text(json.dumps(report, indent=1) + "\n")
     show(report, before)
 
 
-def measure(cfg: DictConfig, repeats: int, clock: Probe) -> dict[str, object]:
+def measure(cfg: DictConfig, repeats: int, clock: Probe, cotracker: Path | None = None) -> dict[str, object]:
     """The costs of a training step: medians over ``repeats``; for making a batch, the mean."""
     set_up_process(cfg)
     step, data = TrainingStep(cfg), build_data(cfg)
+    if isinstance(data, DataModule):
+        data.collate_for(step.device)
     size, on_gpu, started = data.batch_size, step.device.type == "cuda", clock()
     batches = [
         data.collate([data.stream[size * i + j] for j in range(size)]) for i in range(WARM_UP + repeats)
@@ -104,8 +115,36 @@ def measure(cfg: DictConfig, repeats: int, clock: Probe) -> dict[str, object]:
         "spread": statistics.pstdev(totals) / statistics.mean(totals),
         "operations": {name: value for name, value in operations.items() if value},
         "memory": step.memory(batch),
-        "rates": {"clips per second": size / seconds["step"]},
+        "rates": {"clips per second": size / seconds["step"]} | whole_steps(step, cfg, batches, cotracker),
     }
+
+
+def whole_steps(
+    step: TrainingStep, cfg: DictConfig, batches: Sequence[TensorStruct], cotracker: Path | None
+) -> dict[str, float]:
+    """Clips per second of each way to take a step."""
+    module, rates = step.module, {}
+    batches = [batch.to(step.device) for batch in batches]
+    if will_replay(cfg, module.net):
+        rates["plain"] = clips_per_second(step.whole, batches, step.device)
+        for fuse in (False, True):
+            module.replay = Replay(module.objective, module.net, CudaGraphs(step.device), fuse=fuse)
+            rate = clips_per_second(step.whole, batches, step.device)
+            rates[module.replay.way] = rate  # what it has become, if it failed
+            module.replay = None
+    if cotracker is not None:
+        peer = cotracker_step(cotracker, step.device, mixed=step.bf16)
+        rates["CoTracker3 online"] = clips_per_second(peer, batches, step.device)
+    return {f"clips per second, {way}": rate for way, rate in rates.items()}
+
+
+def clips_per_second(take_step: Callable, batches: Sequence, device: torch.device) -> float:
+    """In a second pass through the batches, without a wait between them. The first meets all their shapes."""
+    for _ in range(2):
+        started = time_when_done(device)
+        for batch in batches:
+            take_step(batch)
+    return sum(len(batch.name) for batch in batches) / (time_when_done(device) - started)
 
 
 class TrainingStep:
@@ -128,16 +167,25 @@ class TrainingStep:
         with charged("backward", probe, spent):
             loss.backward()
         with charged("optimiser", probe, spent):
-            if self.max_norm:
-                nn.utils.clip_grad_norm_(module.net.parameters(), self.max_norm)
-            self.optimizer.step()
-            self.optimizer.zero_grad(set_to_none=True)
+            self.update()
         with charged("average", probe, spent):
             module.average.update(module.net)
         spent["step"] = probe() - started
         with charged("scores, at log steps", probe, spent), torch.no_grad():
             module.training_scores(prediction, batch)
         return spent
+
+    def whole(self, batch: TensorStruct) -> None:
+        """Take a step, and measure nothing within it."""
+        self.forward(batch)[1].backward()
+        self.update()
+        self.module.average.update(self.module.net)
+
+    def update(self) -> None:
+        if self.max_norm:
+            nn.utils.clip_grad_norm_(self.module.net.parameters(), self.max_norm)
+        self.optimizer.step()
+        self.optimizer.zero_grad(set_to_none=True)
 
     def forward(self, batch: TensorStruct) -> tuple[object, Tensor]:
         """The prediction and its loss."""
