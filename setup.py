@@ -44,7 +44,7 @@ setup(
         "opencv-python-headless>=4.13",
         "pillow>=11.3",
         "psutil>=6",
-        "pytorch-lightning>=2.6",
+        "pytorch-lightning>=2.6,<2.7",  # training/loops.py overrides its private loops
         "pyyaml>=6.0.3",
         "rich>=13.8",
         "safetensors>=0.5",

@@ -36,7 +36,7 @@ class ByTheClock(pl.Callback):
 
     def on_before_optimizer_step(self, trainer, pl_module, optimizer) -> None:
         # All ranks go by the first one's clock, or their weights would drift apart.
-        self.elapsed_s = trainer.strategy.broadcast(monotonic() - self._began)
+        self.elapsed_s = step_loop(trainer).of_first_rank(monotonic() - self._began)
         trainer.should_stop |= self.is_over
 
     def state_dict(self) -> dict[str, float]:

@@ -5,12 +5,16 @@ Lightning would log them at k - 1, leave the last weights unvalidated, and skip 
 """
 
 from collections.abc import Mapping
+from datetime import timedelta
+from functools import cached_property
 from typing import Any
 
 import pytorch_lightning as pl
+import torch
 from pytorch_lightning.loops import _FitLoop, _TrainingEpochLoop
 from pytorch_lightning.trainer.connectors.logger_connector import _LoggerConnector
 from pytorch_lightning.utilities.seed import isolate_rng
+from torch import distributed
 
 
 def with_own_loops(trainer: pl.Trainer) -> pl.Trainer:
@@ -19,6 +23,8 @@ def with_own_loops(trainer: pl.Trainer) -> pl.Trainer:
     loop.epoch_loop = StepLoop(trainer, trainer.min_steps, trainer.max_steps)
     trainer.fit_loop = loop
     trainer._logger_connector = StepLogging(trainer)
+    if trainer._val_check_time_interval is not None:  # Lightning then leaves the public attribute undefined
+        trainer.val_check_interval = timedelta(seconds=trainer._val_check_time_interval)
     return trainer
 
 
@@ -74,7 +80,26 @@ class StepLoop(_TrainingEpochLoop):
         # After a signal, the process would be killed before a validation has ended.
         if not self.is_unvalidated or self.trainer.lightning_module.all_stop:
             return False
-        return self._is_training_done or super()._should_check_val_fx(data_fetcher)
+        if self._is_training_done:
+            return True
+        is_due = super()._should_check_val_fx(data_fetcher)
+        is_ending = self.trainer.should_stop and self.trainer.fit_loop._can_stop_early
+        if self.trainer._val_check_time_interval is None or is_ending:
+            return is_due
+        # Lightning asks each rank's own clock. They agree after a step, as they may differ in its batches.
+        return not self._should_accumulate() and bool(self.of_first_rank(is_due))
+
+    def of_first_rank(self, value: float) -> float:
+        """The value that rank 0 gives. To be called on all ranks; none of them waits for its GPU."""
+        if self.trainer.world_size == 1:
+            return value
+        shared = torch.tensor(value, dtype=torch.float64)
+        distributed.broadcast(shared, src=0, group=self._hosts)
+        return float(shared)
+
+    @cached_property
+    def _hosts(self) -> Any:
+        return distributed.new_group(backend="gloo")
 
     def _note_validation(self) -> None:
         self.validated_step, self.scores = self.global_step, validation_scores(self.trainer)

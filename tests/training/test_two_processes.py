@@ -151,6 +151,37 @@ def test_one_signalled_rank_stops_both_within_a_long_step(tmp_path):
     assert torch.load(saved(tmp_path), weights_only=True)["global_step"] == 1
 
 
+def validate_by_two_clocks(folder):
+    """The time is up within step 2 on the first rank and in step 3 on the second, which has more batches."""
+
+    def let_time_pass(trainer):
+        if trainer.global_step == rank + 1:
+            trainer._last_val_time -= 600
+
+    def noted_broadcast(tensor, **options):
+        groups.append(options.get("group"))
+        broadcast(tensor, **options)
+
+    def start_noting(_):
+        distributed.broadcast = noted_broadcast
+
+    rank, validated, groups, broadcast = int(os.environ["LOCAL_RANK"]), [], [], distributed.broadcast
+    note = hooks(
+        on_train_start=start_noting,
+        on_train_batch_start=let_time_pass,
+        on_validation_start=lambda trainer: validated.append(trainer.global_step),
+    )
+    words = ("trainer.devices=2", "trainer.strategy=ddp", "global_batch=4", f"data.batch_size={2 - rank}")
+    run(folder, *words, NO_SAVING, "trainer.val_check_interval='00:00:10:00'", callback=note)
+    assert validated == [2, 4]
+    # Not in the default group, which on GPUs would make the host wait for them.
+    assert groups and None not in groups
+
+
+def test_ranks_validate_by_the_clock_of_the_first(tmp_path):
+    spawn(validate_by_two_clocks, 2, tmp_path)
+
+
 def train_long(folder, world_size, *overrides):
     run(folder, *overrides, base=overrides_of("long", world_size))
 
