@@ -49,7 +49,7 @@ TESTED = MappingProxyType(
         "read_patches": "9f4591961a70",
         "align_patches": "91a28481c731",
         "determinant": "8b28a29cb03f",
-        "lucas_kanade": "83bcba866eb7",
+        "lucas_kanade": "3538c6c962a9",
         "sample_masks": "9ed83026e7e6",
         "fit_affine_flow": "700f9d1a200b",
         "read_circles": "a6ae926e582b",

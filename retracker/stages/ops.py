@@ -15,7 +15,7 @@ from torch import Tensor
 from retracker.geometry.coords import constant, read_image, sample_image, vector
 from retracker.models.dispatch import operator
 
-SCHARR = (-3.0, 0.0, 3.0, -10.0, 0.0, 10.0, -3.0, 0.0, 3.0)  # row by row; 32 times the gradient along x
+SCHARR = (3 / 32, 10 / 32)  # weights of the central differences beside a pixel, and of its own
 BINOMIAL = (1.0, 4.0, 6.0, 4.0, 1.0)  # smooths an image before it is halved (Burt & Adelson 1983)
 
 
@@ -334,8 +334,13 @@ def read_windows(
 
 
 def scharr_gradients(windows: Float[Tensor, "K S S"]) -> Float[Tensor, "K 2 S-2 S-2"]:
-    along_x = vector(windows.device, *SCHARR).view(3, 3) / 32
-    return F.conv2d(windows[:, None], torch.stack([along_x, along_x.T])[:, None])
+    """By sums, not by a convolution, which cuDNN may round to the ten bits of TF32."""
+    side, middle = SCHARR
+    dx = windows[:, :, 2:] - windows[:, :, :-2]
+    dy = windows[:, 2:] - windows[:, :-2]
+    along_x = side * (dx[:, :-2] + dx[:, 2:]) + middle * dx[:, 1:-1]
+    along_y = side * (dy[..., :-2] + dy[..., 2:]) + middle * dy[..., 1:-1]
+    return torch.stack([along_x, along_y], dim=1)
 
 
 def inside_image(

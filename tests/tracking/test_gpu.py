@@ -10,6 +10,7 @@ from skimage import data
 from stand_in_gpu import GPU, StandInGpu
 
 from retracker import OnlineTracker, load, match, track
+from retracker.stages.ops import scharr_gradients
 from retracker.stages.selection import select, wait_for_slots
 from retracker.tracking import groups
 from retracker.tracking.queries import grid_points
@@ -74,6 +75,14 @@ def test_a_frame_starts_fewer_than_three_thousand_operators(on_gpu):
             gpu.num_operators = 0
             tracker.step(image)
     assert 0 < gpu.num_operators <= MOST_OPERATORS
+
+
+def test_the_gradients_of_optical_flow_are_scharrs_without_a_convolution(monkeypatch):
+    """cuDNN may compute one in TF32, whatever autocast says."""
+    monkeypatch.delattr(torch.nn.functional, "conv2d")
+    window = torch.rand(7, 7, generator=torch.Generator().manual_seed(0))
+    expected = [cv2.Scharr(window.numpy(), -1, *axis)[1:-1, 1:-1] / 32 for axis in ((1, 0), (0, 1))]
+    torch.testing.assert_close(scharr_gradients(window[None])[0], torch.from_numpy(np.stack(expected)))
 
 
 def test_frames_may_be_on_the_gpu_already(on_gpu):
