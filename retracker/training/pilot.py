@@ -51,7 +51,11 @@ class Pilot(pl.Callback):
         advice = "; raise data.num_workers, if there are cores for them" if waiting > BUSY_SHARE else ""
         step_s = fmean(seconds)
         if self.validation_s is not None:
-            step_s += self.validation_s * size.accumulate / trainer.val_check_batch
+            if trainer.val_check_batch is None:  # it validates by the clock
+                steps_between = max(1, trainer.val_check_interval.total_seconds() / step_s)
+            else:
+                steps_between = trainer.val_check_batch / size.accumulate
+            step_s += self.validation_s / steps_between
         days = total_steps * step_s / DAY
         lines = {
             "pilot": f"{len(steps)} steps measured on {size.world_size} x {name}",

@@ -31,6 +31,11 @@ def test_it_validates_and_leaves_a_run_in_its_folder_alone(tmp_path, capsys):
     assert set(tmp_path.rglob("*")) == files and saved(tmp_path).read_bytes() == checkpoint
 
 
+def test_it_reports_on_a_run_that_validates_by_the_clock(tmp_path, capsys):
+    assert run(tmp_path, *PILOT, "trainer.val_check_interval='00:00:10:00'", command=main) == 0
+    assert re.search(r"the run +[\d.]+ days", capsys.readouterr().out)
+
+
 @pytest.mark.parametrize(
     ("override", "message"),
     [

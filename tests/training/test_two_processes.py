@@ -172,7 +172,7 @@ def validate_by_two_clocks(folder):
         on_validation_start=lambda trainer: validated.append(trainer.global_step),
     )
     words = ("trainer.devices=2", "trainer.strategy=ddp", "global_batch=4", f"data.batch_size={2 - rank}")
-    run(folder, *words, NO_SAVING, "trainer.val_check_interval='00:00:10:00'", callback=note)
+    run(folder, *words, "trainer.val_check_interval='00:00:10:00'", callback=note)
     assert validated == [2, 4]
     # Not in the default group, which on GPUs would make the host wait for them.
     assert groups and None not in groups
