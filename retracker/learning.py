@@ -31,7 +31,7 @@ from retracker.detection.overview import Overview, lines_of, sheet_of
 from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener
 from retracker.detection.run import Run, remove_checkpoints
-from retracker.devices import best_device
+from retracker.devices import best_device, device_of
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels.records import Label, StoredVideo
@@ -259,8 +259,8 @@ def trained(cfg: DictConfig, lesson: Lesson, listener: Listener) -> Detector:
 
 
 def device_overrides(device: torch.device | str) -> list[str]:
-    chosen = torch.device(best_device(to_train=True) if device == "auto" else device)
-    devices = f"[{chosen.index or 0}]" if chosen.type == "cuda" else "1"
+    chosen = device_of(best_device(to_train=True) if device == "auto" else str(device))
+    devices = f"[{chosen.index}]" if chosen.type == "cuda" else "1"
     return [f"trainer.accelerator={chosen.type}", f"trainer.devices={devices}"]
 
 

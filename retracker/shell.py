@@ -20,7 +20,7 @@ from torch import nn
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
 from retracker.cpu.accelerate import outruns_gpu
-from retracker.devices import best_device
+from retracker.devices import best_device, device_of
 from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
 from retracker.progress import progress_bar as progress_bar
@@ -186,13 +186,8 @@ def move_to_faster_device(model: nn.Module, args: Any, num_points: int) -> None:
 
 
 def find_device(device: str) -> torch.device:
-    """The device of a name such as auto or cuda:1; raises ValueError if there is no such device."""
-    if device == "auto":
-        device = best_device()
-    try:
-        return torch.zeros(0, device=device).device
-    except (RuntimeError, AssertionError) as error:
-        raise ValueError(f"--device: cannot use {device!r} on this machine (try auto or cpu)") from error
+    """The device of a name such as auto or cuda:1; raises ValueError if it cannot be used."""
+    return device_of(device, "--device")
 
 
 def compile_model(net: nn.Module) -> None:

@@ -21,7 +21,7 @@ install_unless_importable retracker.eval
 PYTHON=$(realpath --no-symlinks "$PYTHON")
 cd "$here"
 
-count='import torch, retracker.host; print(torch.cuda.device_count() or retracker.host.num_granted_cores())'
+count='from retracker import devices, host; print(len(devices.usable_gpus()) or host.num_granted_cores())'
 PROCESSES="${RETRACKER_PROCESSES:-$("$PYTHON" -c "$count")}"
 if [[ ! "$PROCESSES" =~ ^[1-9][0-9]*$ ]]; then
     echo "RETRACKER_PROCESSES: expected a number of processes, got '$PROCESSES'" >&2

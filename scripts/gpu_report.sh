@@ -28,7 +28,7 @@ section() {
 echo "# ReTracker $(git describe --always --dirty 2>/dev/null) on $device"
 section "Machine" -W ignore::RuntimeWarning -m torch.utils.collect_env
 section "Tracking and training" -m pytest -q -rs tests/tracking/test_real_gpu.py
-if [[ "$device" == cuda ]]; then section "Tests for CUDA" -m pytest -q -rs -m gpu; fi
+if [[ "$device" == cuda* ]]; then section "Tests for CUDA" -m pytest -q -rs -m gpu; fi
 section "Speed on $device" tools/benchmark.py --ckpt tiny --table "$@" --device "$device"
 section "Speed on the CPU" tools/benchmark.py --ckpt tiny --table "$@" --device cpu
 exit "$code"

@@ -52,7 +52,7 @@ experiment=${1:-tracking}
 source scripts/python.sh
 choose_python
 if [[ -z "$processes" ]]; then
-    processes=$("$PYTHON" -c 'import torch; print(max(1, torch.cuda.device_count()))')
+    processes=$("$PYTHON" -c 'from retracker.devices import usable_gpus; print(max(1, len(usable_gpus())))')
 fi
 [[ "$processes" =~ ^[1-9][0-9]*$ ]] || wrong "--processes: expected a number, got '$processes'"
 if [[ "$nnodes" == 1 || "$nnodes" == 1:1 ]]; then

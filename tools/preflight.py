@@ -35,22 +35,13 @@ from retracker.checkpoint.registers import fetch_pretrained
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
 from retracker.data.cache_use import cache_uses
+from retracker.devices import choose_precision, num_devices, usable_gpus, uses_gpu
 from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
 from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.group import NodeInfo, differences, node_info
 from retracker.launch.memory import describe_launch, launch_of
-from retracker.launch.place import (
-    ALONE,
-    ELASTIC,
-    LaunchInfo,
-    choose_precision,
-    may_search,
-    num_devices,
-    place,
-    run_id,
-    uses_gpu,
-)
+from retracker.launch.place import ALONE, ELASTIC, LaunchInfo, may_search, place, run_id
 from retracker.train import clips_per_step, fitted_to_gpus
 from retracker.training.fine_tuning import not_skipped, parts_to_load
 
@@ -61,7 +52,6 @@ FREE_SHARE = 0.9  # of a GPU's memory: with less free, another process is using 
 BYTES_PER_PARAMETER = 16  # fp32 weights, their average, and Adam's two moments
 SHARED_PER_WORKER = 256 * MEGABYTE  # of /dev/shm: a worker keeps two batches ready, of 100 MB in the recipes
 SHARED_MINIMUM = 96 * MEGABYTE  # Docker's default is 64
-BF16_CAPABILITY = (8, 0)  # Ampere: A100 and later
 # One port per job step, apart from Lightning's (15000 to 24999) and those of torchrun's agents
 # (scripts/train_elastic.sh: 28500 to 31999).
 RENDEZVOUS_PORTS = range(25000, 28500)
@@ -86,7 +76,7 @@ class Plan:
     num_workers: int  # data workers of each process
     num_parameters: int
     precision: str
-    on_gpu: bool  # there is one, and accelerator is not cpu
+    on_gpu: bool  # there is one that this torch can use, and accelerator is not cpu
     needs_gpu: bool
     num_checkpoints: int  # kept at a time: the last ones, the best, and one being written
     own_gpu: int | None  # under a launcher each process checks its own
@@ -134,19 +124,17 @@ def run(words: Sequence[str]) -> None:
 def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Plan:
     """What the configuration needs. Raises ValueError for a model that cannot be built or trained."""
     check_own_backbone(cfg)
-    on_gpu = uses_gpu(cfg.trainer.accelerator)
-    if num_processes is None:
-        alone = num_devices(cfg.trainer.devices, cfg.trainer.accelerator)
-        num_processes = alone if here.launcher == ALONE else here.local_size
+    accelerator = cfg.trainer.accelerator
+    devices = num_processes or (cfg.trainer.devices if here.launcher == ALONE else here.local_size)
     net = build_outline(to_dict(cfg.model))
     return Plan(
         output_dir=Path(cfg.paths.output_dir),
-        num_processes=num_processes,
+        num_processes=num_devices(devices, accelerator),
         num_workers=cfg.data.num_workers,
         num_parameters=sum(p.numel() for p in net.parameters()),
-        precision=str(choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)),
-        on_gpu=on_gpu,
-        needs_gpu=cfg.trainer.accelerator in ("gpu", "cuda"),
+        precision=str(choose_precision(cfg.trainer.precision, accelerator, devices)),
+        on_gpu=uses_gpu(accelerator),
+        needs_gpu=accelerator in ("gpu", "cuda"),
         num_checkpoints=cfg.callbacks.checkpoints.keep + 2,
         own_gpu=None if here.launcher == ALONE else here.rank % here.local_size,
     )
@@ -215,8 +203,6 @@ def show(settings: Mapping[str, object], findings: Sequence[Finding], *, first: 
 def check_machine(plan: Plan) -> Iterator[Finding]:
     yield from check_gpus(plan)
     yield check_driver(torch.version.cuda, supported_cuda())
-    if plan.on_gpu:
-        yield check_kernels(plan.precision, torch.cuda.get_device_capability(), torch.cuda.get_arch_list())
     yield check_writable(plan.output_dir)
     yield check_disk(plan, free_space(plan.output_dir))
     yield check_shared_memory(plan, Path("/dev/shm"))
@@ -230,17 +216,18 @@ def check_machine(plan: Plan) -> Iterator[Finding]:
 
 def check_gpus(plan: Plan) -> Iterator[Finding]:
     """Is there a GPU for each process, with its memory free?"""
-    found = torch.cuda.device_count() if plan.on_gpu else 0
+    gpus = usable_gpus() if plan.on_gpu else []
+    found = len(gpus)
     if not found and plan.needs_gpu:
         advice = "trainer=ddp and trainer=gpu need one; leave them out to train on the CPU"
         yield Finding("GPU", FAILURE, f"none is visible: {advice}")
     elif not found:
-        yield Finding("GPU", OK, "none is visible: training runs on the CPU")
+        yield Finding("GPU", OK, "none is used: training runs on the CPU")
     elif plan.num_processes > found:
-        text = f"{plan.num_processes} processes on this machine, and {found} GPUs visible to each"
+        text = f"{plan.num_processes} processes on this machine, and {found} GPUs that each can use"
         advice = "one process per GPU; under SLURM use --gpus-per-node, not --gpus-per-task"
         yield Finding("GPU", FAILURE, f"{text}: {advice}")
-    for index in range(found) if plan.own_gpu is None else range(found)[plan.own_gpu : plan.own_gpu + 1]:
+    for index in gpus if plan.own_gpu is None else gpus[plan.own_gpu : plan.own_gpu + 1]:
         free, total = torch.cuda.mem_get_info(index)
         text = f"{index}: {torch.cuda.get_device_name(index)}, {size(free)} of {size(total)} free"
         level, why = (WARNING, ": another process is using it") if free < FREE_SHARE * total else (OK, "")
@@ -270,19 +257,6 @@ def supported_cuda() -> tuple[int, int] | None:
     if library.cuDriverGetVersion(ctypes.byref(version)) != 0:
         return None
     return version.value // 1000, version.value % 1000 // 10
-
-
-def check_kernels(precision: str, capability: tuple[int, int], built_for: Sequence[str]) -> Finding:
-    """Has torch kernels for this GPU, and has the GPU bf16?"""
-    own = "sm_{}{}".format(*capability)
-    majors = {name.rpartition("_")[2].rstrip("af")[:-1] for name in built_for}
-    if str(capability[0]) not in majors:
-        text = f"this torch has none for {own} (only {', '.join(built_for)}): install another"
-        return Finding("GPU kernels", FAILURE, text)
-    if "bf16" in precision and capability < BF16_CAPABILITY:
-        text = f"{own} only emulates bf16: trainer.precision=32-true is faster"
-        return Finding("GPU kernels", WARNING, text)
-    return Finding("GPU kernels", OK, f"{own}, precision {precision}")
 
 
 def check_writable(folder: Path) -> Finding:
@@ -512,7 +486,7 @@ def all_reduce(
 
     ``together`` is then called with the local rank, while the processes still form a group.
     """
-    device = torch.device("cuda", local_rank) if on_gpu else torch.device("cpu")
+    device = torch.device("cuda", usable_gpus()[local_rank]) if on_gpu else torch.device("cpu")
     if on_gpu:
         torch.cuda.set_device(device)
     backend = "nccl" if on_gpu else "gloo"

@@ -130,7 +130,7 @@ def combine(overrides: Sequence[str]) -> list[list[str]]:
 def count_gpus() -> int:
     """The GPUs that run_a100.sh will find here, with the interpreter that it is given."""
     python = os.environ.get("PYTHON") or sys.executable
-    words = [python, "-c", "import torch; print(torch.cuda.device_count())"]
+    words = [python, "-c", "from retracker.devices import usable_gpus; print(len(usable_gpus()))"]
     return int(subprocess.run(words, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout)
 
 

@@ -4,7 +4,7 @@ accelerator: auto
 devices: auto
 num_nodes: 1
 strategy: auto
-precision: auto # bf16-mixed on GPUs, 32-true on CPUs
+precision: auto # bf16-mixed on GPUs that have bf16 (A100, RTX 30 and later), else 32-true
 max_epochs: -1 # the data stream is endless; training is measured in steps
 max_steps: ${total_steps}
 accumulate_grad_batches: 1

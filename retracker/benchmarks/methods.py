@@ -7,7 +7,6 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any, cast
 
 import cv2
@@ -25,7 +24,7 @@ from retracker.benchmarks import protocol
 from retracker.benchmarks.baselines import rotated
 from retracker.benchmarks.code_versions import code_digest, versions_of_targets
 from retracker.benchmarks.corrections import StagedFrame
-from retracker.benchmarks.peer_nets import UNTRAINED, device_of
+from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import (
     Benchmark,
@@ -43,6 +42,7 @@ from retracker.benchmarks.tracking import TrackBenchmark
 from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
+from retracker.devices import autocast, device_of
 from retracker.matching.matcher import grid_points, match, places_of
 from retracker.media.files import file_digest
 from retracker.media.sources import FrameSource
@@ -57,7 +57,7 @@ from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
 from retracker.types import FrameTracks, LocalFeatures
 
-PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
+PRECISIONS = ("fp32", "bf16")
 NOT_RECORDED = ("_partial_", "device", "cache_dir", "group_size")  # with independent points, only rounding
 REAL, EMBEDDED = "yfcc1500", "synthetic_pose"  # benchmarks that ``auto`` chooses from
 KEPT = 64  # pairs kept in memory, so that they are not rendered again at each validation
@@ -81,6 +81,7 @@ class NetMethod:
             raise ValueError(f"precision: expected {' or '.join(PRECISIONS)}, got {self.precision!r}")
         if self.image_size is not None and self.image_size < 1:
             raise ValueError(f"image_size: expected a positive number of px or null, got {self.image_size}")
+        self.autocast()  # a card without bf16 is refused before any video is read
         self.net()
 
     @cached_property
@@ -107,8 +108,7 @@ class NetMethod:
 
     def autocast(self) -> AbstractContextManager:
         """The context in which the net runs."""
-        kind = device_of(self.device).type
-        return torch.autocast(kind, dtype=torch.bfloat16, enabled=PRECISIONS[self.precision])
+        return autocast(device_of(self.device), self.precision)
 
 
 # Several benchmarks in a row use the same net; of each kind the last one is kept.

@@ -1,7 +1,6 @@
 """Published networks as trackers and matchers: CoTracker3, LightGlue on ALIKED's keypoints, and XFeat."""
 
 import importlib
-import os
 import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -19,7 +18,7 @@ from torch import Tensor
 
 from retracker.benchmarks.protocol import Matched, Matcher, Tracked, Tracker, keypoint_matches
 from retracker.data.safe_pickle import BROKEN
-from retracker.devices import best_device
+from retracker.devices import device_of
 
 HALF = 0.5  # all three call the centre of the upper-left pixel (0, 0); we call it (0.5, 0.5)
 UNTRAINED = "untrained"  # instead of a checkpoint: random weights, which are as fast as released ones
@@ -216,20 +215,3 @@ def import_optional(module: str, package: str) -> ModuleType:
         raise ValueError(
             f"{module} cannot be imported ({error}); pip install --no-deps {package}, and what it names"
         ) from error
-
-
-def device_of(name: str) -> torch.device:
-    """The device of that name; "auto" is this process's GPU if there is one, else the CPU.
-
-    Raises ValueError if it cannot be used here.
-    """
-    if name == "auto":
-        if not torch.cuda.is_available():
-            return torch.device(best_device())
-        process = int(os.environ.get("LOCAL_RANK", "0"))  # torchrun's number of a process on this machine
-        return torch.device("cuda", process % torch.cuda.device_count())
-    try:
-        torch.empty(0, device=name)
-    except (RuntimeError, AssertionError) as error:  # torch asserts that it was built with CUDA
-        raise ValueError(f"device: {name!r} cannot be used here; try device=cpu") from error
-    return torch.device(name)

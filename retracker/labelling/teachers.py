@@ -9,9 +9,9 @@ from torch import Tensor
 
 from retracker import checkpoint
 from retracker.benchmarks.methods import choices, load_method
-from retracker.benchmarks.peer_nets import device_of
 from retracker.benchmarks.protocol import NamedMethod, Tracked
 from retracker.configuration import config_dir
+from retracker.devices import device_of
 from retracker.media.files import existing_file, file_digest
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.video import track

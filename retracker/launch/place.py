@@ -4,17 +4,19 @@ import os
 import re
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-import torch
 from lightning_fabric.plugins.environments import (
     LightningEnvironment,
     SLURMEnvironment,
     TorchElasticEnvironment,
 )
 
+from retracker.devices import choose_precision as choose_precision
+from retracker.devices import num_devices as num_devices
+from retracker.devices import uses_gpu as uses_gpu
 from retracker.launch import DATE, MAY_SEARCH
 from retracker.launch.processes import start_ticks
 
@@ -82,28 +84,6 @@ def trainer_settings(environ: Mapping[str, str]) -> dict[str, object]:
     # The batch script requeues the job; Lightning's handlers would also save a second checkpoint.
     own = TorchElasticEnvironment() if here.launcher == ELASTIC else SLURMEnvironment(auto_requeue=False)
     return {"devices": here.local_size, "num_nodes": here.num_nodes, "plugins": [own]}
-
-
-def num_devices(devices: object, accelerator: str) -> int:
-    """The processes that Lightning starts on a machine for these settings of ``trainer``."""
-    if isinstance(devices, str) and "," in devices:
-        devices = devices.strip(",").split(",")
-    if isinstance(devices, Sequence) and not isinstance(devices, str):
-        return len(devices)
-    if str(devices).isdigit() and int(str(devices)) > 0:
-        return int(str(devices))
-    return torch.cuda.device_count() if uses_gpu(accelerator) else 1
-
-
-def uses_gpu(accelerator: str) -> bool:
-    """Whether training runs on a GPU with this ``trainer.accelerator``."""
-    return torch.cuda.is_available() and accelerator in ("auto", "gpu", "cuda")
-
-
-def choose_precision(precision: str, accelerator: str) -> str:
-    """``trainer.precision`` as Lightning takes it: auto is bf16 on a GPU."""
-    auto = "bf16-mixed" if uses_gpu(accelerator) else "32-true"
-    return auto if precision == "auto" else precision
 
 
 def run_id(environ: Mapping[str, str]) -> str | None:

@@ -1,6 +1,9 @@
 """Lightning's trainer for a configuration, wherever the process was started."""
 
 import os
+import warnings
+from types import MappingProxyType
+from typing import Any
 
 import pytorch_lightning as pl
 import torch
@@ -10,21 +13,26 @@ from pytorch_lightning.strategies import DDPStrategy
 
 from retracker.checkpoint.building import is_stock
 from retracker.configuration import to_dict
-from retracker.devices import best_device
-from retracker.launch.place import choose_precision, trainer_settings
+from retracker.devices import choose_hardware
+from retracker.launch.place import trainer_settings
+from retracker.models import attention
 from retracker.training.callbacks import Checkpoints
 from retracker.training.loops import with_own_loops
+
+HALF_TYPES = MappingProxyType({"bf16": torch.bfloat16, "16": torch.float16})  # as in bf16-mixed, 16-true
 
 
 def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
     """Lightning's trainer; torchrun and SLURM decide the number of devices and nodes."""
-    precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
-    own: dict[str, object] = {"callbacks": callbacks, "logger": logger, "precision": precision}
-    own |= reporting(cfg)
-    if cfg.trainer.accelerator == "auto" and torch.backends.mps.is_available():
-        own["accelerator"] = best_device(to_train=True)
-    trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
+    own: dict[str, Any] = {"callbacks": callbacks, "logger": logger}
+    own |= reporting(cfg) | trainer_settings(os.environ)
+    devices = own.get("devices", cfg.trainer.devices)
+    own |= choose_hardware(cfg.trainer.accelerator, devices, cfg.trainer.precision)
+    with warnings.catch_warnings():  # the CPU was asked for, or a line has said why the GPU is of no use
+        warnings.filterwarnings("ignore", "GPU available but not used")
+        trainer = instantiate(cfg.trainer, _convert_="all", **own)
     trainer = with_own_loops(trainer)
+    check_attention(cfg.get("attention", attention.AUTO), trainer)
     if isinstance(trainer.strategy, DDPStrategy):
         # Buffers never differ: batch statistics are frozen.
         trainer.strategy._ddp_kwargs |= {"forward_sync_buffers": False, "gradient_as_bucket_view": True}
@@ -34,6 +42,12 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
         # Lightning broadcasts in each batch whether it got SIGTERM: Checkpoints handles that.
         trainer.fit_loop.epoch_loop._broadcast_sigterm_tensor = lambda: None
     return trainer
+
+
+def check_attention(kernel: str, trainer: pl.Trainer) -> None:
+    """Raise ValueError if the training steps could not use the kernel, which the net would then pass over."""
+    dtype = HALF_TYPES.get(trainer.precision.partition("-")[0], torch.float32)
+    attention.check_kernel(kernel, trainer.strategy.root_device.type, dtype)
 
 
 def reporting(cfg: DictConfig) -> dict[str, int]:

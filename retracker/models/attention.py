@@ -104,9 +104,9 @@ class Attention(nn.Module):
         if self.backend == "linear":
             found = linear_attention(q, keys, values, heads_mask)
         else:
-            # The backend flash: the package's kernel wherever it can compute, which is in half precision.
-            flash = AUTO if q.dtype == torch.float32 else PACKAGE
-            kernel = self.kernel if self.backend == "full" else flash
+            kernel = self.kernel if self.backend == "full" else PACKAGE
+            if kernel in HALF_ONLY and q.dtype == torch.float32:  # as where a validation tracks like a user
+                kernel = AUTO
             found = softmax_attention(q, keys, values, heads_mask, kernel)
         return self.out(rearrange(found, "b h l d -> b l (h d)"))
 
@@ -162,7 +162,10 @@ def linear_attention(q: Tensor, k: Tensor, v: Tensor, mask: Bool[Tensor, "#B #h 
 
 
 def choose_kernel(net: nn.Module, kernel: str) -> None:
-    """Let one kernel compute all attention of ``backend: full`` in a net, where there is no mask."""
+    """Let one kernel compute all attention of ``backend: full`` in a net, where there is no mask.
+
+    One that computes only in half precision leaves float32 to torch's choice.
+    """
     check_kernel(kernel)
     for module in net.modules():
         if isinstance(module, Attention):
@@ -185,7 +188,8 @@ def check_kernel(kernel: str, device: str | None = None, dtype: torch.dtype | No
     if device not in (None, "cpu") and kernel in HALF_ONLY and dtype not in (torch.bfloat16, torch.float16):
         raise ValueError(
             f"attention kernel {kernel!r} computes in half precision on GPUs, got {dtype}: "
-            f"say trainer.precision=bf16-mixed, or choose from {AUTO}, math, efficient"
+            f"say trainer.precision=bf16-mixed on a card that has bf16, "
+            f"or choose from {AUTO}, math, efficient"
         )
 
 

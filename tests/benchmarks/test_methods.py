@@ -12,7 +12,6 @@ from benchmarking import method, named_method
 from torch.nn.utils import parameters_to_vector
 
 import retracker
-from retracker.benchmarks.peer_nets import device_of
 from retracker.benchmarks.tracking import queries_txy
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.geometry.homography import for_indices, transform
@@ -59,16 +58,6 @@ def test_an_untrained_net_is_that_of_its_seed():
     nets = [replace(tracker, seed=seed).net() for seed in (0, 1, 0)]
     first, other, again = (parameters_to_vector(net.parameters()) for net in nets)
     assert torch.equal(first, again) and not torch.equal(first, other)
-
-
-def test_each_process_has_its_own_gpu(monkeypatch):
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
-    monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
-    assert device_of("auto") == torch.device("cuda:0")
-    monkeypatch.setenv("LOCAL_RANK", "3")
-    assert device_of("auto") == torch.device("cuda:1")
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
-    assert device_of("auto") == device_of("cpu") == torch.device("cpu")
 
 
 def test_as_a_matcher_it_finds_a_known_similarity_at_corners_or_on_a_grid(small_ckpt):

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import torch
+from cards import install_cards
 from skimage import data
 from small_fitting import fitting_on, part_of
 from stand_in_gpu import GPU, StandInGpu
@@ -17,7 +18,7 @@ from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.options import training_overrides
 from retracker.stages import pipeline
-from retracker.study.batch import jobs, one_video
+from retracker.study.batch import jobs, one_video, points
 from retracker.training.parts.fitting import Fitting
 
 
@@ -39,7 +40,7 @@ def video(tmp_path, monkeypatch):
     ],
 )
 def test_auto_is_the_best_device_that_can_track(cuda, mps, operators, expected, monkeypatch):
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: cuda)
+    install_cards(monkeypatch, *["A100"] * cuda)
     monkeypatch.setattr(torch.backends.mps, "is_available", lambda: mps)
     monkeypatch.setattr(devices, "has_operators", lambda _: operators)
     assert devices.best_device() == expected
@@ -105,6 +106,7 @@ def test_videos_with_few_points_get_jobs_on_the_cpu(points_of_b, expected, video
         rows.append(f"labeled-data/{name}/img0.png" + ",20,30" * num_points)
         Path(f"labeled-data/{name}/CollectedData_me.csv").write_text("\n".join(rows), encoding="utf-8")
     monkeypatch.setattr(shell, "best_device", lambda: str(GPU))
+    monkeypatch.setattr(devices, "best_device", lambda: str(GPU))
     monkeypatch.setattr(shell, "load", lambda _: net)
     monkeypatch.setattr(accelerate, "has_avx2", lambda: True)
     monkeypatch.setattr(host, "num_granted_cores", lambda: 2)
@@ -116,6 +118,15 @@ def test_videos_with_few_points_get_jobs_on_the_cpu(points_of_b, expected, video
     with StandInGpu():
         main(["track", "a.mp4", "b.mp4", "--queries", "."])
     assert chosen == [expected]
+
+
+def test_bf16_on_a_card_without_it_is_refused_once_for_all_videos(video, net, monkeypatch, capsys):
+    shutil.copy(video, "other.mp4")
+    install_cards(monkeypatch, "T4")
+    monkeypatch.setattr(shell, "load_model", lambda *_: net)
+    monkeypatch.setattr(points, "net_device", lambda _: torch.device("cuda:0"))
+    assert main(["track", video, "other.mp4", "--grid", "2", "--precision", "bf16"]) == 2
+    assert capsys.readouterr().err.count("--precision: bf16 is only emulated") == 1
 
 
 def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):

@@ -1,10 +1,10 @@
 """Batches and activation checkpointing follow from a GPU's memory, by counts that match a real pass."""
 
 from functools import cache
-from types import SimpleNamespace
 
 import pytest
 import torch
+from cards import install_cards
 from small_training import SMALL_NET
 
 from retracker.checkpoint import build_net
@@ -77,10 +77,7 @@ def test_without_a_gpu_the_recipe_stays(fitted):
 
 
 def test_the_smallest_gpu_decides(monkeypatch):
-    gpus = [SimpleNamespace(total_memory=gib * 2**30) for gib in (80, 40)]
-    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
-    monkeypatch.setattr(torch.cuda, "device_count", lambda: len(gpus))
-    monkeypatch.setattr(torch.cuda, "get_device_properties", gpus.__getitem__)
+    install_cards(monkeypatch, "H100", "A100")
     assert gpu_memory_gib(compose_config("train", [])) == 40
 
 

@@ -20,7 +20,6 @@ from retracker.launch.place import ALONE, LaunchInfo
 
 OK, WARNING, FAILURE = preflight.OK, preflight.WARNING, preflight.FAILURE
 ON_CPU = ("+experiment=tracking", "trainer.accelerator=cpu", "data.num_workers=0")
-KERNELS = ["sm_75", "sm_80", "sm_90a", "sm_120f"]
 HERE = NodeInfo(host="a", clock=100.0, revision="abc", versions={"torch": "2.15.0", "numpy": "2.4.6"})
 
 
@@ -30,21 +29,16 @@ def plan(folder, **changes):
 
 
 @pytest.mark.parametrize(
-    ("check", "arguments", "level", "words"),
+    ("built_for", "supported", "level", "words"),
     [
-        ("driver", ("13.2", (13, 0)), OK, "13.0"),  # minor versions are compatible
-        ("driver", ("13.0", (12, 8)), FAILURE, "newer driver"),
-        ("driver", ("13.0", None), OK, "none is installed"),
-        ("driver", (None, (13, 0)), OK, "CPUs only"),
-        ("kernels", ("bf16-mixed", (9, 0), KERNELS), OK, "sm_90"),
-        ("kernels", ("bf16-mixed", (7, 5), KERNELS), WARNING, "emulates"),
-        ("kernels", ("32-true", (7, 5), KERNELS), OK, "sm_75"),
-        ("kernels", ("32-true", (6, 1), KERNELS), FAILURE, "install another"),
-        ("kernels", ("32-true", (12, 0), KERNELS), OK, "sm_120"),
+        ("13.2", (13, 0), OK, "13.0"),  # minor versions are compatible
+        ("13.0", (12, 8), FAILURE, "newer driver"),
+        ("13.0", None, OK, "none is installed"),
+        (None, (13, 0), OK, "CPUs only"),
     ],
 )
-def test_driver_and_gpu_must_fit_torch(check, arguments, level, words):
-    found = getattr(preflight, f"check_{check}")(*arguments)
+def test_the_driver_must_fit_torch(built_for, supported, level, words):
+    found = preflight.check_driver(built_for, supported)
     assert found.level == level and words in found.text
 
 

@@ -73,10 +73,10 @@ def test_evaluation_installs_only_where_packages_are_missing(tmp_path, lacks_pac
 
 
 def test_evaluation_starts_a_process_for_each_granted_core(tmp_path):
-    without_gpus = "sys.modules['torch'] = torch = Mock(); torch.cuda.device_count = int"
+    without_gpus = "import retracker; retracker.devices = Mock(usable_gpus=list)"
     quota = "import retracker.host as host; host.num_granted_cores = lambda: 3"
-    code = f"import sys; from unittest.mock import Mock; {without_gpus}; {quota}; $2"
-    calls = evaluate(tmp_path, f'*device_count*) {sys.executable} -c "{code}" ;;')
+    code = f"from unittest.mock import Mock; {without_gpus}; {quota}; $2"
+    calls = evaluate(tmp_path, f'*usable_gpus*) {sys.executable} -c "{code}" ;;')
     assert "--nproc-per-node 3 " in calls[-1]
 
 

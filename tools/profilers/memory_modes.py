@@ -22,7 +22,7 @@ from rich.table import Table
 from retracker.checkpoint import build_net
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
-from retracker.devices import time_when_done
+from retracker.devices import autocast, device_of, time_when_done, usable_gpus
 from retracker.host import MEGABYTE
 from retracker.training.cost import WorkCounter
 from retracker.types import Noise, Queries, VideoSample
@@ -48,7 +48,7 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--steps", type=int, default=3, help="the fastest counts")
     parser.add_argument("--bf16", action="store_true", help="in mixed precision")
     parser.add_argument("--set", nargs="*", default=[], help="overrides of python -m retracker.train")
-    usual = "cuda" if torch.cuda.is_available() else "cpu"
+    usual = "cuda" if usable_gpus() else "cpu"
     parser.add_argument("--device", choices=("cpu", "cuda"), default=usual, help="(default: %(default)s)")
     arguments = parser.parse_args(words)
     for frames in arguments.frames:
@@ -68,8 +68,10 @@ def run(words: Sequence[str]) -> None:
 def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int, int, float]:
     """Kept and peak bytes, and seconds, of a step."""
     cfg = compose_config("train", arguments.set)
-    device = arguments.device
-    on_gpu = device == "cuda"
+    device = device_of(arguments.device, "--device")
+    on_gpu = device.type == "cuda"
+    if on_gpu:
+        torch.cuda.set_device(device)  # the one whose memory torch.cuda reports
     torch.manual_seed(0)
     net = build_net(to_dict(cfg.model)).to(device)
     encode, follow, net.detach_after = MODES[mode]
@@ -80,14 +82,14 @@ def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int,
     def step(probe: Callable[[], int]) -> int:
         """Returns what ``probe`` reads between forward and backward."""
         net.zero_grad(set_to_none=False)
-        with torch.autocast(device, torch.bfloat16, enabled=arguments.bf16):
+        with autocast(device, "bf16" if arguments.bf16 else "fp32", "--bf16"):
             prediction = net(truth.video, truth.queries, noise=truth.noise, true_visible=truth.visible)
         total, _ = loss(prediction, truth, 0)
         between = probe()
         total.backward()
         return between
 
-    now = partial(time_when_done, torch.device(device), time.perf_counter if on_gpu else time.process_time)
+    now = partial(time_when_done, device, time.perf_counter if on_gpu else time.process_time)
     seconds = []
     for _ in range(arguments.steps):
         started = now()

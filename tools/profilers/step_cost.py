@@ -29,10 +29,9 @@ from torch.utils.flop_counter import FlopCounterMode
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command
 from retracker.data.datamodule import DataModule
-from retracker.devices import time_when_done
+from retracker.devices import choose_precision, time_when_done, training_gpus
 from retracker.graphs import CudaGraphs
 from retracker.host import MEGABYTE
-from retracker.launch.place import choose_precision, uses_gpu
 from retracker.options import add_training_device, training_overrides
 from retracker.shell import check_positive
 from retracker.train import build_data, build_module, set_up_process, will_replay
@@ -151,8 +150,11 @@ class TrainingStep:
     """A training step without Lightning's loop, on one device; random weights are as fast as any."""
 
     def __init__(self, cfg: DictConfig) -> None:
-        self.device = torch.device("cuda" if uses_gpu(cfg.trainer.accelerator) else "cpu")
-        self.bf16 = "bf16" in str(choose_precision(cfg.trainer.precision, cfg.trainer.accelerator))
+        gpus = training_gpus(cfg.trainer.accelerator, cfg.trainer.devices)[:1]
+        self.device = torch.device("cuda", gpus[0]) if gpus else torch.device("cpu")
+        if gpus:
+            torch.cuda.set_device(self.device)  # autocast and the timing events ask the current one
+        self.bf16 = "bf16" in str(choose_precision(cfg.trainer.precision, cfg.trainer.accelerator, gpus))
         self.max_norm = cfg.trainer.gradient_clip_val
         self.module = build_module(cfg, fresh=False).to(self.device).train()
         self.module.average.to(self.device)

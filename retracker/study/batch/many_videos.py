@@ -14,7 +14,7 @@ from retracker.devices import net_device
 from retracker.host import FAILURE
 from retracker.media.camera import source_name
 from retracker.shell import Stop, say
-from retracker.study.batch import detecting, jobs, writing
+from retracker.study.batch import detecting, jobs, points, writing
 from retracker.study.batch.forecast import Forecast, Workload, draw_trial, stages_left, workload_of
 from retracker.study.batch.one_video import Outcome, chosen_points, chosen_window, track_video
 from retracker.study.batch.options import TrackOptions
@@ -44,6 +44,7 @@ class Batch:
     def model(self) -> nn.Module:
         args = self.args
         model = shell.load_model(args.ckpt, args.device, args.dino_every)
+        points.precision(args, model)  # a card without bf16 is refused once, not for each video
         if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
             say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
         elif args.compile:

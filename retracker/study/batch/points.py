@@ -1,7 +1,7 @@
 """The points of ``retracker track``: which queries are keyframes of one point, and what tracking takes."""
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import torch
@@ -9,6 +9,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from retracker import shell
+from retracker.devices import autocast, net_device
 from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
@@ -68,8 +69,7 @@ def online_tracker(args: TrackOptions, model: nn.Module) -> RecordedTracker:
 
 
 def precision(args: TrackOptions, model: nn.Module) -> AbstractContextManager:
-    device = next(model.parameters()).device.type
-    return torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
+    return autocast(net_device(model), args.precision, "--precision")
 
 
 def prepare(
