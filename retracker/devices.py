@@ -117,7 +117,7 @@ def choose_precision(precision: str, accelerator: str, devices: Devices = "auto"
 def _indices(devices: Devices) -> list[int] | None:
     if isinstance(devices, str):
         return [int(index) for index in devices.strip(",").split(",")] if "," in devices else None
-    return list(devices) if isinstance(devices, Sequence) else None
+    return [int(index) for index in devices] if isinstance(devices, Sequence) else None
 
 
 def _count(devices: Devices) -> int | None:
