@@ -76,8 +76,8 @@ words=()
 while IFS= read -r word; do words+=("$word"); done <<<"$leading"
 if [[ "$launcher" != alone || -n "${RETRACKER_DAEMON:-}" ]]; then
     words+=(resume=auto)
-elif [[ " $*" != *" resume=auto"* ]]; then # which looks for an earlier run
-    export RETRACKER_DATE=${RETRACKER_DATE:-$(date +%Y-%m-%d_%H-%M-%S)} # the folder that checks and training speak of
+elif [[ -z "${RETRACKER_DATE:-}" ]]; then # the folder that the checks speak of; the training takes it if it is free
+    export RETRACKER_DATE=$(date +%Y-%m-%d_%H-%M-%S) RETRACKER_MAY_SEARCH=1
 fi
 words+=("$@")
 echo "$num_gpus GPUs, $launcher: ${words[*]}"

@@ -202,15 +202,12 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
 
 
 def unfinished_run(cfg: DictConfig) -> Path | None:
-    """The newest directory where these parts of these weights are unfinished; None if the user chose one."""
-    output = Path(cfg.paths.output_dir)
-    if output.name != cfg.paths.date:
-        return None
+    """The newest directory where these parts of these weights are unfinished."""
 
     def work_of(config: Mapping | None) -> object:
         return config and (config.get("ckpt"), of_parts(with_folders_by_key(config)))
 
-    begun = output.parent.glob(f"*/{PARTS}/*")
+    begun = Path(cfg.paths.output_dir).parent.glob(f"*/{PARTS}/*")
     own = work_of(to_dict(cfg))
     runs = {folder.parents[1] for folder in begun if work_of(read_config(folder)) == own}
     return max((run for run in runs if not (run / TRACKER).exists()), default=None)

@@ -32,6 +32,7 @@ from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener
 from retracker.detection.run import Run, remove_checkpoints
 from retracker.devices import best_device, device_of
+from retracker.launch.folders import claim
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels.records import Label, StoredVideo
@@ -150,16 +151,17 @@ def learn_in(
     Raises InterruptedError if it is stopped.
     """
     arguments, lessons, detector, run_folder = planned(folder, labels, video, earlier, listener, overrides)
-    if not (run_folder / DETECTOR).exists():
-        with nullcontext() if folder is None else without_lightnings_notes():
-            learnt = from_lessons(lessons, arguments, listener)
-        if learnt.landmarks is None and detector is not None:
-            learnt = learnt.with_landmarks(detector.landmarks)
-        learnt.with_order(order_of(lessons[0].labels, detector)).save(run_folder / DETECTOR)
-        for own in (run_folder, run_folder / LANDMARKS):
-            remove_checkpoints(own)
+    with claim(run_folder):
+        if not (run_folder / DETECTOR).exists():
+            with nullcontext() if folder is None else without_lightnings_notes():
+                learnt = from_lessons(lessons, arguments, listener)
+            if learnt.landmarks is None and detector is not None:
+                learnt = learnt.with_landmarks(detector.landmarks)
+            learnt.with_order(order_of(lessons[0].labels, detector)).save(run_folder / DETECTOR)
+            for own in (run_folder, run_folder / LANDMARKS):
+                remove_checkpoints(own)
 
-    return finished(run_folder / DETECTOR, lessons), run_folder
+        return finished(run_folder / DETECTOR, lessons), run_folder
 
 
 def planned(
@@ -194,8 +196,10 @@ def planned(
 
     digest = "".join(digest_of(cfg, one.labels, one.earlier, is_window=one.body.is_window) for one in lessons)
     arguments.append(f"paths.date=labels-{digest}")
-    run_folder = claimed(Path(composed(arguments).paths.output_dir), digest)
-    write_image(run_folder / SHEET, sheet_of(lessons))
+    run_folder = Path(composed(arguments).paths.output_dir)
+    with claim(run_folder):
+        store_digest(run_folder, digest)
+        write_image(run_folder / SHEET, sheet_of(lessons))
     listener.show(Overview(lines=lines_of(lessons), sheet=run_folder / SHEET))
     for remark in lessons[0].labels.remarks:
         listener.say(remark)
@@ -372,15 +376,13 @@ def is_incidental(key: str) -> bool:
     return any(key == each or key.startswith(f"{each}.") for each in NOT_OF_THE_RUN)
 
 
-def claimed(folder: Path, digest: str) -> Path:
-    """The folder of a run. Raises ValueError if it is that of other labels or settings."""
-    folder.mkdir(parents=True, exist_ok=True)
+def store_digest(folder: Path, digest: str) -> None:
+    """Mark the folder of a run. Raises ValueError if it is that of other labels or settings."""
     if (folder / DIGEST).exists() and (folder / DIGEST).read_text(encoding="utf-8") != digest:
         raise ValueError(
             f"{folder}: holds a run of other labels or settings; choose another paths.output_dir"
         )
     write_text(folder / DIGEST, digest)
-    return folder
 
 
 @contextmanager

@@ -19,7 +19,7 @@ import shlex
 import shutil
 import warnings
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from math import inf
 from pathlib import Path
 from typing import Any
@@ -57,13 +57,15 @@ from retracker.configuration import (
 from retracker.data.availability import idle_samplers
 from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
+from retracker.devices import num_devices, uses_gpu
 from retracker.heartbeat import heartbeat, note_phase
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
-from retracker.launch import DATE, MAY_SEARCH, REQUEUES
+from retracker.launch import DATE, REQUEUES
 from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.first import on_first_process
+from retracker.launch.folders import own_folder
 from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu_memory_gib, launch_of
-from retracker.launch.place import ALONE, may_search, num_devices, place, run_id, uses_gpu
+from retracker.launch.place import ALONE, place, run_id
 from retracker.launch.processes import recorded
 from retracker.launch.trainer import build_trainer
 from retracker.losses.booster import BoosterLoss
@@ -387,7 +389,9 @@ def run(arguments: Sequence[str]) -> None:
     set_up_logs()
     with heartbeat() if rank_zero_only.rank == 0 else nullcontext():
         if cfg.pilot_minutes is not None:
-            code = run_pilot(cfg, arguments)
+            check_pilot(cfg)
+            with own_folder(cfg, arguments) as cfg:
+                code = run_pilot(cfg, arguments)
         elif "first_round" in cfg:  # +experiment=detector
             code = train_detector(cfg, arguments)
         else:
@@ -402,12 +406,7 @@ def start_or_resume(cfg: DictConfig, arguments: Sequence[str]) -> int:
     """Train, or only fit parts, in the folder of this run or of the one it resumes; returns the exit code."""
     is_parts_alone = not cfg.get("train_network", default_value=True)
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
-    if cfg.resume == "auto" and may_search(os.environ) and (earlier := earlier_run(cfg)):
-        os.environ[DATE] = earlier.name
-        cfg = compose_config("train", arguments)
-    os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
-    os.environ.pop(MAY_SEARCH, None)
-    with caching_in(Path(cfg.paths.cache_dir)):
+    with own_folder(cfg, arguments, earlier_run) as cfg, caching_in(Path(cfg.paths.cache_dir)):
         if is_parts_alone:
             return fit_parts_alone(cfg, stated_keys(arguments))
         return train_and_finish(fitted_to_gpus(cfg, arguments), stated_keys(arguments))
@@ -447,10 +446,7 @@ def world_size(cfg: DictConfig) -> int:
 
 def run_pilot(cfg: DictConfig, arguments: Sequence[str]) -> int:
     """Train for ``pilot_minutes`` in a folder that is then removed, and report; returns the exit code."""
-    check_pilot(cfg)
-    os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
-    run_folder = Path(cfg.paths.output_dir)
-    folder = run_folder / "retracker_pilot"  # a name that no folder of the user has
+    folder = Path(cfg.paths.output_dir) / "retracker_pilot"  # a name that no folder of the user has
     arguments = [
         *arguments,
         f"paths.output_dir={quoted(folder)}",
@@ -473,8 +469,6 @@ def run_pilot(cfg: DictConfig, arguments: Sequence[str]) -> int:
     pilot = next(each for each in trainer.callbacks if isinstance(each, Pilot))
     if trainer.is_global_zero:
         shutil.rmtree(folder, ignore_errors=True)
-        with suppress(OSError):  # it holds a run
-            run_folder.rmdir()
         for line in pilot.report(trainer, cfg.total_steps):
             say(line)
     return training_exit_code(trainer)

@@ -59,7 +59,7 @@ if [[ "$nnodes" == 1 || "$nnodes" == 1:1 ]]; then
     head=${head:-localhost:0} # 0: any free port
     # Without a name, the user's own resume=auto means an earlier run; that of run_a100.sh is only for restarts.
     [[ -n "$id" || " $* " != *" resume=auto "* ]] || export RETRACKER_MAY_SEARCH=1
-    id=${id:-$(date +%Y-%m-%d_%H-%M-%S)}
+    id=${id:-$(date +%Y-%m-%d_%H-%M-%S)_$RANDOM} # another run may start in the same second
 elif [[ -z "$head" && -n "${SLURM_JOB_ID:-}" ]]; then
     hosts=$(scontrol show hostnames "$SLURM_NODELIST")
     head="${hosts%%$'\n'*}:$((28500 + (SLURM_JOB_ID + ${SLURM_STEP_ID:-0}) % 3500))" # beside those of tools/preflight.py

@@ -1,12 +1,11 @@
 """What identifies a run, and which earlier run a command with ``resume=auto`` belongs to.
 
-A run is its name, its seed and its network. Its other settings may change when it is resumed, and so they
-only tell it from other runs of that name, seed and network. Where and how fast it is trained tells nothing.
+A command finds only a run with its own settings. To change those of a run, it must name the run's folder.
+Where and how fast a run is trained is no such setting.
 """
 
 import logging
-import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -17,13 +16,9 @@ from typing import Any
 import yaml
 from omegaconf import DictConfig, OmegaConf
 
-from retracker.checkpoint import same_net
-from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.files import newest_valid, steps_of
-from retracker.checkpoint.pretrained import enumerate_names, read_torch
-from retracker.checkpoint.settings import config_to_train
+from retracker.checkpoint.pretrained import enumerate_names
 from retracker.configuration import quoted, to_dict
-from retracker.launch import processes
 from retracker.media.files import entries, exists, write_text
 from retracker.overrides import is_within
 from retracker.targets import with_current_targets
@@ -46,65 +41,32 @@ FOLDERS = ("data_root", "paths.output_dir", "paths.cache_dir")  # they may move,
 
 
 def run_to_resume(cfg: DictConfig) -> Path | None:
-    """The directory of this command's earlier run; None if there is none, or the user chose a directory.
+    """The directory of the newest run with this command's settings, beside the one that a new run would get.
 
-    It is the newest run with these settings. Without one, the command changes the nearest run: the one that
-    differs only in keys in which all others differ, too. Raises ValueError if no run is the nearest, or if
-    that run has only damaged checkpoints: another one is not what was meant.
+    Raises ValueError if that run has only damaged checkpoints: another one is not what was meant.
     """
-    output = Path(cfg.paths.output_dir)
-    if output.name != cfg.paths.date:
-        return None
+    config = to_dict(cfg)
     with read_errors_explained():
-        runs = runs_like(to_dict(cfg), output.parent)
-        nearest = next(runs, None)
-        if nearest is None or not nearest.has_checkpoints:
+        folders = [folder for folder in entries(Path(cfg.paths.output_dir).parent) if folder.is_dir()]
+        runs = [EarlierRun(folder, config) for folder in folders]
+        runs = [run for run in runs if run.has_checkpoints and run.config]
+        if not runs:
             return None
+        nearest = min(runs, key=lambda run: run.distance)
         if nearest.changed:
-            rivals = [nearest, *(run for run in runs if nearest.is_no_nearer_than(run))]
-            if all(run.has_ended for run in rivals):
-                nearest.pass_over(f"it has ended, and differs in {enumerate_names(nearest.changed)}")
-                return None
-            check_single(rivals)
-            keys = enumerate_names(nearest.changed)
             log.warning(
-                "resume=auto: no run has these settings: %s goes on with other %s", nearest.folder, keys
+                "resume=auto: no run has these settings, so a new one begins; the nearest differs in %s, and "
+                "paths.output_dir=%s names it",
+                enumerate_names(nearest.changed),
+                quoted(nearest.folder),
             )
-        if nearest.checkpoint is None:
+            return None
+        if newest_valid(nearest.folder / "checkpoints") is None:
             raise ValueError(
                 f"resume=auto: no checkpoint of {nearest.folder}, the run of this command, can be loaded; to "
                 f"resume from another one use resume=<path>, else resume=null, or move {nearest.folder} away"
             )
     return nearest.folder
-
-
-def runs_like(config: Mapping, parent: Path) -> Iterator[EarlierRun]:
-    """The runs of this seed, network and starting weights, the nearest first.
-
-    One without checkpoints counts only if it has these very settings: the command then begins it again.
-    """
-    runs = [EarlierRun(folder, config) for folder in entries(parent) if folder.is_dir()]
-    runs = [run for run in runs if run.has_checkpoints or (run.config and not run.changed)]
-    for run in sorted(runs, key=lambda run: run.distance):
-        if "seed" in run.changed:
-            run.pass_over(f"it has the seed {run.changed['seed'][0]}")
-        elif all(run.changed.get("ckpt", [None])):
-            run.pass_over(f"it began with the weights {run.changed['ckpt'][0]}")
-        elif run.changed and run.is_trained_by_another_command():
-            run.pass_over("it has other settings, and is still being trained")
-        elif keys := run.network_differences():
-            run.pass_over(f"the model differs from it in {enumerate_names(keys)}")
-        else:
-            yield run
-
-
-def check_single(rivals: list[EarlierRun]) -> None:
-    if len(rivals) > 1:
-        named = enumerate_names(f"{run.folder} (in {enumerate_names(run.changed)})" for run in rivals)
-        raise ValueError(
-            f"resume=auto: no run has these settings, and several differ from them: {named}; name the one to "
-            f"continue, as in paths.output_dir={quoted(rivals[0].folder)}, or begin another with resume=null"
-        )
 
 
 @dataclass(frozen=True)
@@ -132,21 +94,6 @@ class EarlierRun:
         return bool(entries(self.folder / "checkpoints", "*.ckpt*"))
 
     @cached_property
-    def checkpoint(self) -> Path | None:
-        return newest_valid(self.folder / "checkpoints")
-
-    @property
-    def has_ended(self) -> bool:
-        """Whether the present command would find nothing left to do in it."""
-        if self.record is None or self.record["status"] != "finished":
-            return False
-        steps, limit = self.record["steps"], self.wanted["trainer"]["max_steps"]
-        is_out_of_time = (
-            steps < self.record["planned_steps"] and not {"max_time", "max_steps"} & self.of_trainer
-        )
-        return (0 <= limit <= steps or is_out_of_time) and not lacks_tracker(self.record, self.folder)
-
-    @cached_property
     def of_trainer(self) -> set[str]:
         """The keys of ``trainer`` that differ, such as ``max_steps`` and ``devices``."""
         before, after = (self.config or {}).get("trainer", {}), self.wanted["trainer"]
@@ -155,15 +102,7 @@ class EarlierRun:
     @property
     def distance(self) -> tuple[float, ...]:
         """Of runs with equal settings, a brief trial must not pass for the one whose command is repeated."""
-        return len(self.changed), not self.has_checkpoints, len(self.of_trainer), -self.last_active
-
-    def is_trained_by_another_command(self) -> bool:
-        """As far as this host can tell. The ranks of one run all have the same command."""
-        alive = (each for each in processes.records(self.folder) if each.state == processes.ALIVE)
-        commands = {each.command for each in alive if each.role == processes.TRAIN}
-        return bool(
-            commands and commands - {processes.ProcessRecord.of(processes.TRAIN, os.getpid()).command}
-        )
+        return len(self.changed), len(self.of_trainer), -self.last_active
 
     @property
     def last_active(self) -> float:
@@ -173,21 +112,14 @@ class EarlierRun:
             return datetime.fromisoformat(start["ended"] or start["started"]).timestamp()
         return max((path.stat().st_mtime for path in self.folder.glob("checkpoints/*.ckpt*")), default=0.0)
 
-    def is_no_nearer_than(self, other: EarlierRun) -> bool:
-        """Whether the command could as well mean a run that has other settings than this one."""
-        return self.changed != other.changed and not self.changed.keys() < other.changed.keys()
-
-    def network_differences(self) -> list[str]:
-        if self.checkpoint is None:
-            return []
-        kept: Any = read_torch(self.checkpoint, mmap=True)
-        stored = kept.get("net_config", {})
-        config = config_to_train(self.wanted["model"], stored)
-        return [] if same_net(config, stored) else [str(each) for each in differences(config, stored)]
-
-    def pass_over(self, reason: str) -> None:
-        if self.has_checkpoints:
-            log.warning("resume=auto: passed over %s, since %s", self.folder, reason)
+    def has_step_left(self, checkpoint: Path) -> bool:
+        """Whether the present command would train the network further, if it went on from ``checkpoint``."""
+        steps = steps_of(checkpoint)
+        if self.record is not None and self.record["status"] == "finished":
+            steps = self.record["steps"]
+            if steps < self.record["planned_steps"] and not {"max_time", "max_steps"} & self.of_trainer:
+                return False  # its time is up
+        return not 0 <= self.wanted["trainer"]["max_steps"] <= steps
 
 
 def changed_settings(before: Mapping, after: Mapping) -> dict[str, list]:
@@ -233,21 +165,22 @@ def check_own_run(cfg: DictConfig, resume: Path, stated: Collection[str]) -> Non
     if "seed" in run.changed:
         before, after = run.changed["seed"]
         raise ValueError(f"seed={after}: the run in {run.folder} has seed={before}; {remedy}")
-    has_no_step_left = 0 <= cfg.trainer.max_steps <= steps_of(resume)
+    if run.has_step_left(resume):
+        return
+    are_parts_due = run.record is not None and lacks_tracker(run.record, run.folder)
+    settled = ("module", "ckpt") if are_parts_due else ("module", "ckpt", "data")
     for key, (before, after) in run.changed.items():
-        is_lost = has_no_step_left and key in stated and is_within(key, "module")
-        if is_lost or (run.has_ended and is_another_experiment(key, before, after)):
+        is_meant = key in stated or not is_incidental(key, before, after)
+        if is_meant and any(is_within(key, section) for section in settled):
             raise ValueError(f"{key}={after}: the run in {run.folder} has ended with {before}; {remedy}")
 
 
-def is_another_experiment(key: str, before: object, after: object) -> bool:
-    """Whether a change, typed or made in yaml, asks for other weights than those of a run that has ended.
+def is_incidental(key: str, before: object, after: object) -> bool:
+    """Whether a change that nobody typed may come from elsewhere than an edit of the experiment's yaml.
 
-    A key that only one side has may be another release's. Legs change the schedule, and GPUs the batch.
+    A key that only one side has may be another release's. The schedule follows the steps, the batch the GPUs.
     """
-    is_learnt = any(is_within(key, section) for section in ("module", "data", "ckpt"))
-    is_incidental = any(is_within(key, section) for section in (SCHEDULE, "data.batch_size"))
-    return is_learnt and not is_incidental and None not in (before, after)
+    return None in (before, after) or any(is_within(key, each) for each in (SCHEDULE, "data.batch_size"))
 
 
 def read_config(folder: Path) -> Mapping | None:

@@ -201,6 +201,13 @@ def test_a_dry_run_shows_what_was_understood_and_learns_nothing(table, capsys):
     assert read_image(sheet).any() and not list(Path().rglob("*.safetensors"))
 
 
+def test_a_folder_in_which_a_detector_is_being_learnt_is_refused(tmp_path, monkeypatch):
+    request = tmp_path, labels_of(mouse), None, None, learning.Listener(say=print), []
+    monkeypatch.setattr(learning, "from_lessons", lambda *_: learning.planned(*request))  # the second command
+    with pytest.raises(ValueError, match="another run is using this folder"):
+        learning.learn_in(*request)
+
+
 def test_a_table_corrects_the_labels_in_memory_before_it(table, tmp_path):
     Path("fix.csv").write_text("t,x,y,name\n0,70,62,nose\n")
     first = [one._replace(video=StoredVideo.of(Path(table).with_suffix(".mp4"))) for one in labels_of(mouse)]

@@ -1,6 +1,7 @@
 """What ``run_a100.sh`` starts, with an interpreter that only prints its arguments."""
 
 import os
+import re
 import shutil
 import sys
 
@@ -237,6 +238,21 @@ def test_mistakes_in_the_words_of_an_elastic_run_are_one_line(words, message):
     done = bash("scripts/train_elastic.sh", *words, env=environ)
     [line] = done.stderr.splitlines()
     assert done.returncode == 2 and line.startswith(f"error: {message}")
+
+
+@pytest.mark.parametrize(("environ", "expected"), [({}, r"[\d_-]+ 1"), ({"RETRACKER_DATE": "mine"}, "mine ")])
+def test_the_time_is_only_proposed_as_a_name(environ, expected, tmp_path):
+    python = fake_python(tmp_path, 'echo "$RETRACKER_DATE ${RETRACKER_MAY_SEARCH:-}"')
+    done = bash("run_a100.sh", "tracking", env={"PATH": os.environ["PATH"], "PYTHON": str(python)} | environ)
+    assert re.fullmatch(expected, done.stdout.splitlines()[-1])
+
+
+def test_elastic_runs_of_the_same_second_have_different_names(tmp_path):
+    python = fake_python(tmp_path, 'echo "$RETRACKER_DATE"')
+    write_script(tmp_path / "date", "echo now")
+    environ = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHON": str(python), "NUM_GPUS": "1"}
+    names = {bash("scripts/train_elastic.sh", env=environ).stdout.splitlines()[-1] for _ in range(3)}
+    assert len(names) > 1 and all(name.startswith("now_") for name in names)
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 import json
 import os
+import re
 import shutil
-from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -13,7 +13,6 @@ from training_runs import NO_VALIDATION, SMALL, run, saved
 from retracker import finishing
 from retracker.configuration import compose_config, to_dict
 from retracker.launch import DATE, MAY_SEARCH
-from retracker.launch.processes import TRAIN, ProcessRecord
 from retracker.train import main
 from retracker.training.identity import run_to_resume, store_config
 from retracker.training.summary import read_record
@@ -73,26 +72,26 @@ def test_each_of_two_commands_finds_its_own_run_on_another_machine(setting, leav
     ("runs", "words", "expected"),
     [
         ([[], []], [], 1),
-        ([[]], [f"{LR}=0.1"], 0),
+        ([[]], [f"{LR}=0.1"], None),
+        ([[]], ["+module.optimisation.optimizer.eps=0.1"], None),
+        ([[]], ["total_steps=9"], None),
         ([[]], ["seed=1"], None),
-        ([["seed=1"], ["seed=2"]], ["seed=1", f"{LR}=0.1"], 0),
-        ([[f"{LR}=0.1"], []], [f"{LR}=0.1", "total_steps=9"], 0),
-        ([[]], [f"{LR}=0.1", "trainer.max_steps=1"], None),  # it has ended
+        ([[]], ["model.refiner.iterations=2"], None),
+        ([["ckpt=a"]], ["ckpt=b"], None),
+        ([["ckpt=a"]], [], None),
+        ([[f"{LR}=0.1"], [f"{LR}=0.2"]], [f"{LR}=0.3"], None),
         ([["global_batch=4"], []], ["global_batch=4", "data.batch_size=2"], 0),
     ],
 )
-def test_a_changed_command_continues_the_nearest_run_of_its_seed(runs, words, expected, leave_runs):
+def test_a_command_continues_only_a_run_with_its_settings(runs, words, expected, leave_runs):
     leave_runs(*runs)
     assert found_by(*words) == expected
 
 
-def test_a_run_that_another_command_is_training_is_not_taken(leave_runs, tmp_path):
-    leave_runs([])
-    rank = ProcessRecord.of(TRAIN, os.getpid(), 0)
-    rank.write(tmp_path / "trial/0")
-    assert found_by(f"{LR}=0.1") == 0
-    replace(rank, command="another").write(tmp_path / "trial/0")
+def test_a_changed_command_is_told_the_nearest_run(leave_runs, caplog):
+    leave_runs([], ["seed=1"])
     assert found_by(f"{LR}=0.1") is None
+    assert re.search(f"differs in {LR}, and paths.output_dir=.*trial.0", caplog.text)
 
 
 def test_a_later_brief_trial_is_not_taken_for_the_run(leave_runs):
@@ -100,29 +99,10 @@ def test_a_later_brief_trial_is_not_taken_for_the_run(leave_runs):
     assert (found_by(), found_by("trainer.max_steps=10")) == (0, 1)
 
 
-def test_a_run_from_other_weights_is_not_taken(leave_runs):
-    leave_runs(["ckpt=a"])
-    assert (found_by("ckpt=b"), found_by()) == (None, 0)
-
-
-def test_a_run_whose_time_is_up_is_not_given_other_settings(leave_runs, tmp_path):
-    limit = "+trainer.max_time={hours:1}"
-    leave_runs([f"+{limit}"])
-    record = read_record(tmp_path / "trial/0") | {"planned_steps": 100}
-    (tmp_path / "trial/0/run.json").write_text(json.dumps(record))
-    assert (found_by(f"+{limit}", f"{LR}=0.1"), found_by(f"{LR}=0.1")) == (None, 0)
-
-
 def test_a_moved_data_root_is_no_other_setting(leave_runs):
     folder = "+data.train.synthetic.textures=${data_root}/images"
     leave_runs([folder, "data_root=/a"], ["+data.train.synthetic.textures=/b/other"])
     assert found_by(folder, "data_root=/b") == 0
-
-
-def test_a_command_between_two_runs_is_refused(leave_runs):
-    leave_runs([f"{LR}=0.1"], [f"{LR}=0.2"])
-    with pytest.raises(ValueError, match=f"several differ from them: .*0 .in {LR}.*paths.output_dir="):
-        found_by(f"{LR}=0.3")
 
 
 def test_a_run_that_has_saved_nothing_does_not_take_another(leave_runs, tmp_path):
@@ -143,11 +123,27 @@ def command(*words):
     return main([*SMALL, "name=trial", NO_VALIDATION, "resume=auto", *words])
 
 
+def test_a_proposed_name_gives_way_to_the_run_of_the_command(leave_runs, tmp_path):
+    leave_runs([])
+    os.environ.update({DATE: "now", MAY_SEARCH: "1"})  # as the scripts do
+    assert command("trainer.max_steps=2") == 0
+    assert [read_record(folder)["steps"] for folder in tmp_path.glob("trial/*")] == [2]
+
+
+def test_a_run_whose_time_is_up_is_not_given_other_settings(leave_runs, tmp_path, capsys):
+    limit = "++trainer.max_time={hours:1}"
+    leave_runs([limit])
+    record = read_record(tmp_path / "trial/0") | {"planned_steps": 100}
+    (tmp_path / "trial/0/run.json").write_text(json.dumps(record))
+    os.environ[DATE] = "0"
+    assert command(limit, f"{LR}=0.1") == 2 and "has ended with" in capsys.readouterr().err
+
+
 def test_a_change_is_recorded_and_the_configuration_stays(leave_runs, tmp_path):
     leave_runs([])
     folder = tmp_path / "trial" / "0"
     stored = (folder / "config.yaml").read_text()
-    os.environ.update({DATE: "now", MAY_SEARCH: "1"})  # as train_elastic.sh does
+    os.environ[DATE] = "0"
     assert command(f"{LR}=0.1", "trainer.max_steps=2") == 0
     assert (folder / "config.yaml").read_text() == stored
     assert read_record(folder)["starts"][-1]["changed"]["config"][LR][1] == 0.1
@@ -158,6 +154,7 @@ def test_a_change_is_recorded_and_the_configuration_stays(leave_runs, tmp_path):
     [
         ["seed=1"],
         [f"{LR}=0.1", "trainer.max_steps=1"],
+        ["+module.optimisation.optimizer.eps=0.1", "trainer.max_steps=1"],
         ["data.train.synthetic.num_points=7", "trainer.max_steps=1"],
     ],
 )
@@ -165,7 +162,7 @@ def test_the_name_of_a_daemon_or_job_is_not_given_to_another_run(words, leave_ru
     leave_runs([])
     os.environ[DATE] = "0"
     before = saved(tmp_path / "trial" / "0").read_bytes()
-    assert command(*words) == 2 and f"error: {words[0]}: the run in" in capsys.readouterr().err
+    assert command(*words) == 2 and f"error: {words[0].lstrip('+')}: the run in" in capsys.readouterr().err
     assert saved(tmp_path / "trial" / "0").read_bytes() == before
 
 

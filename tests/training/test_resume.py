@@ -9,10 +9,10 @@ import pytest
 import torch
 from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, run, saved
 
-from retracker.checkpoint import fitted, load, save_safetensors, write_atomically
+from retracker.checkpoint import load, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
 from retracker.train import build_module, checkpoint_to_resume
-from retracker.training.identity import run_to_resume
+from retracker.training.identity import run_to_resume, store_config
 from retracker.training.module import trainable
 from retracker.training.resume import NEEDED
 
@@ -93,13 +93,14 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
     cfg = compose_config("train", ["+experiment=tracking", "resume=auto"])
     assert run_to_resume(cfg) is None
-    own = fitted(to_dict(cfg.model))
-    for day, name in ((1, "good"), (2, "torn"), (3, "other_net"), (4, "empty")):
+    other_net = compose_config("train", ["+experiment=tracking", "model.image_size=7"])
+    for day, name in ((1, "good"), (2, "torn"), (3, "other_net"), (4, "empty"), (5, "unknown")):
         folder = tmp_path / "tracking" / name / "checkpoints"
         folder.mkdir(parents=True)
+        if name != "unknown":
+            store_config(other_net if name == "other_net" else cfg, folder.parent, is_fresh=True)
         if name != "empty":
-            net_config = own if name != "other_net" else own | {"image_size": 7}
-            torch.save({"net_config": net_config, "state_dict": {}}, folder / "last.ckpt")
+            torch.save({"net_config": {}, "state_dict": {}}, folder / "last.ckpt")
             os.utime(folder / "last.ckpt", (day, day))
     torn = saved(tmp_path / "tracking" / "torn")
     assert run_to_resume(cfg) == tmp_path / "tracking" / "torn"
@@ -108,8 +109,6 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
         run_to_resume(cfg)  # an older run is not what was meant
     shutil.rmtree(torn.parents[1])
     assert run_to_resume(cfg) == tmp_path / "tracking" / "good"
-    named = compose_config("train", [f"++paths.output_dir={tmp_path / 'mine'}", "resume=auto"])
-    assert run_to_resume(named) is None
 
 
 def test_fine_tuning_starts_from_a_checkpoint_with_optional_layers_at_zero_and_keeps_them(batch, tmp_path):
