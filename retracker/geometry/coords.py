@@ -37,6 +37,11 @@ def can_read(values: Tensor) -> bool:
     return values.is_cpu and not is_traced()
 
 
+def is_half(values: Tensor) -> bool:
+    """Whether values are in half precision, of either kind."""
+    return values.dtype in (torch.bfloat16, torch.float16)
+
+
 @constant
 def vector(device: torch.device, *numbers: float | int) -> Float[Tensor, " n"]:
     return torch.tensor(numbers, dtype=torch.float32, device=device)
@@ -54,7 +59,7 @@ def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B 
     size = vector(xy.device, width, height)
     grid = (2 * cell + 1) / size - 1
     values = _bilinear(level.map, grid[:, :, None].to(level.map.dtype))
-    found = values[..., 0].transpose(1, 2)  # B C N 1 -> B N C
+    found = values.squeeze(-1).transpose(1, 2)  # B C N 1 -> B N C
     return found.masked_fill(nowhere.any(-1, keepdim=True), torch.nan)
 
 
@@ -113,9 +118,21 @@ def interpolate_windows(
     cells: Float[Tensor, "B N side side C"], fraction: Float[Tensor, "B N 2"]
 ) -> Float[Tensor, "B N side-1 side-1 C"]:
     """Patches from ``windows``, or from anything that is linear in their cells."""
+    if is_half(cells):  # one product: the backward pass of each slice below fills a whole window
+        side = cells.shape[2]
+        at = fraction[..., None] + torch.arange(side - 1, device=cells.device)
+        across, down = interpolation_matrix(at, side).to(cells.dtype).unbind(2)  # B N side-1 side
+        matrix = down[:, :, :, None, :, None] * across[:, :, None, :, None, :]
+        patches = matrix.flatten(4).flatten(2, 3) @ cells.flatten(2, 3)
+        return patches.unflatten(2, (side - 1, side - 1))
     across, down = fraction[..., None, None, None].to(cells.dtype).unbind(2)
     cells = torch.lerp(cells[:, :, :-1], cells[:, :, 1:], down)
     return torch.lerp(cells[:, :, :, :-1], cells[:, :, :, 1:], across)
+
+
+def interpolation_matrix(at: Float[Tensor, "*B"], num_cells: int) -> Float[Tensor, "*B cells"]:
+    """The weights of a row of cells that read it linearly ``at`` places between its first and last index."""
+    return (1 - (at[..., None] - torch.arange(num_cells, device=at.device)).abs()).clamp(min=0)
 
 
 @constant

@@ -48,9 +48,7 @@ class Memory(nn.Module):
         dtype = torch.bfloat16 if torch.is_autocast_enabled(device.type) else torch.float32
         ring = torch.zeros(batch, points, levels, self.context, dim, dtype=dtype, device=device)
         return TemporalMemory(
-            patches=tuple(
-                torch.zeros_like(t, dtype=dtype)[:, :, None].repeat(1, 1, self.size, 1, 1) for t in templates
-            ),
+            patches=tuple(ring.new_zeros(batch, points, self.size, *t.shape[2:]) for t in templates),
             tokens=torch.zeros_like(token)[:, :, None].repeat(1, 1, self.size, 1),
             gate=torch.zeros(batch, points, self.size, device=device),
             written=torch.zeros(batch, points, dtype=torch.long, device=device),

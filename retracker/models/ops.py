@@ -3,6 +3,9 @@
 This is what training and GPUs run. On x86 CPUs a kernel of ``retracker/cpu/`` may run in an operator's place,
 but not once the operator is edited: it then runs as it is written, with a warning. Constants reach a
 kernel as arguments.
+
+Memory traffic limits training. So in half precision a few functions take a way that moves fewer bytes, while
+float32 keeps the order of its sums, and with it the tracks of released weights to the bit.
 """
 
 from collections.abc import Callable, Sequence
@@ -20,6 +23,12 @@ from retracker.types import CellGrid, Estimate, FeatureLevel
 
 VECTOR = 32  # numbers that torch computes at once on a CPU, at most
 TINY_NORM = 1e-12  # torch's own limit in normalising, which only keeps zeros from being divided by zero
+
+
+def product_dtype(x: Tensor) -> torch.dtype:
+    """The type in which matrices are multiplied on the device of ``x``: that of autocast, or float32."""
+    kind = x.device.type
+    return torch.get_autocast_dtype(kind) if torch.is_autocast_enabled(kind) else torch.float32
 
 
 # Images and maps.
@@ -53,7 +62,10 @@ def standardise(
 
 @operator
 def normalise(x: Float[Tensor, "*B"], dim: int, min_norm: float) -> Float[Tensor, "*B"]:
-    """Vectors along an axis, scaled to unit length."""
+    """Vectors along an axis, scaled to unit length; of half precision the result is float32."""
+    if coords.is_half(x):  # a division's backward pass goes through the vectors twice as often
+        norm = torch.linalg.vector_norm(x, dim=dim, keepdim=True, dtype=torch.float32)
+        return x * norm.clamp(min=min_norm).reciprocal()
     return F.normalize(x, dim=dim, eps=min_norm)
 
 
@@ -104,10 +116,17 @@ def resample(
 
     A level of (stride, offset) (s, o) is read at the cells of (s', o') with ratio s'/s and shift (o' - o)/s.
     """
+    rows, columns = (
+        (torch.arange(count, device=level.device, dtype=torch.float32) * ratio + shift).clamp(0, side - 1)
+        for count, side in zip(size, level.shape[-2:], strict=True)
+    )
+    if coords.is_half(level):  # a product sums gradients in float32, which picking cells would not
+        down = coords.interpolation_matrix(rows, level.shape[-2]).to(level.dtype)
+        across = coords.interpolation_matrix(columns, level.shape[-1]).to(level.dtype)
+        return down @ level @ across.mT
     level = level.permute(0, 2, 3, 1)  # with the channels last, whole cells are picked at once
-    for dim, count in zip((1, 2), size, strict=True):
+    for dim, at in ((1, rows), (2, columns)):
         last = level.shape[dim] - 1
-        at = (torch.arange(count, device=level.device, dtype=torch.float32) * ratio + shift).clamp(0, last)
         low = at.floor().long()
         weight = (at - low).to(level.dtype).reshape([-1, 1, 1] if dim == 1 else [-1, 1])
         high = (low + 1).clamp(max=last)
@@ -151,11 +170,13 @@ def attend_to_past(
 
     One query and a dozen keys: products and sums take less time than starting an attention kernel.
     """
-    q, k, v = (x.float().unflatten(-1, past_keys.shape[-2:])[:, :, None] for x in (query, key, value))
+    dtype = past_keys.dtype  # named in the sums, or a GPU's autocast makes their gradients float32
+    q, k, v = (x.to(dtype).unflatten(-1, past_keys.shape[-2:])[:, :, None] for x in (query, key, value))
     q = q * q.shape[-1] ** -0.5
-    past = (q * past_keys).sum(-1).masked_fill(~filled[..., None], float("-inf"))  # B N F h
-    weight = torch.cat([(q * k).sum(-1), past], dim=2).softmax(2)[..., None]
-    return (weight[:, :, :1] * v + (weight[:, :, 1:] * past_values).sum(2, keepdim=True)).flatten(2)
+    past = (q * past_keys).sum(-1, dtype=dtype).masked_fill(~filled[..., None], float("-inf"))  # B N F h
+    weight = torch.cat([(q * k).sum(-1, dtype=dtype), past], dim=2).softmax(2, dtype=dtype)[..., None]
+    recalled = (weight[:, :, 1:] * past_values).sum(2, keepdim=True, dtype=dtype)
+    return (weight[:, :, :1] * v + recalled).flatten(2)
 
 
 # Coarse matching.
@@ -238,7 +259,8 @@ def stack_patches(
     template: Float[Tensor, "B N P C"], held: Float[Tensor, "B N M P C"]
 ) -> Float[Tensor, "B N Q C"]:
     """The cells of each point's template, then of its remembered patches, laid out for ``correlation``."""
-    return torch.cat([template[:, :, None], held], dim=2).flatten(2, 3).mT.contiguous().mT
+    patches = torch.cat([template[:, :, None], held], dim=2).flatten(2, 3)
+    return patches if coords.is_half(patches) else patches.mT.contiguous().mT  # which suits CPUs
 
 
 @operator
@@ -258,7 +280,7 @@ def correlation(
 @operator
 def volume_embedding(weight: Float[Tensor, "M PS D"], template_area: int) -> Callable[[Tensor], Tensor]:
     """The linear layer for volumes in the order of ``correlation``, from a weight for each of M patches."""
-    matrix = rearrange(weight, "m (p s) d -> (s m p) d", p=template_area)
+    matrix = rearrange(weight.to(product_dtype(weight)), "m (p s) d -> (s m p) d", p=template_area)
     return lambda volume: volume @ matrix
 
 

@@ -6,6 +6,7 @@ LocoTrack (Cho et al. 2024).
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 import torch
@@ -159,7 +160,11 @@ class RefinerLevel(nn.Module):
 
         ``above`` comes from the coarser level; ``ring``: this level's keys and values of the past.
         """
-        patches = ops.stack_patches(state.templates[index], state.memory.patches[index].float())
+        # Cast once for all iterations; autocast would do it in each.
+        dtype = ops.product_dtype(above)
+        patches = ops.stack_patches(state.templates[index].to(dtype), state.memory.patches[index].to(dtype))
+        if dtype != torch.float32 and not level.map.requires_grad:  # a map's gradients are summed in float32
+            level = replace(level, map=level.map.to(dtype))
         embed = ops.volume_embedding(self.embed, self.template_area)
         past = self.recall(ring, state.memory.filled > 0)
         estimates = []
@@ -175,7 +180,7 @@ class RefinerLevel(nn.Module):
         self, ring: tuple[Float[Tensor, "B N F D"], Float[Tensor, "B N F D"]], filled: Bool[Tensor, "B N F"]
     ) -> Past:
         """Keys and values of the last frames, split into heads; the keys are rotated by their age."""
-        keys, values = (x.float().unflatten(-1, (self.heads, -1)) for x in ring)
+        keys, values = (x.to(ops.product_dtype(x)).unflatten(-1, (self.heads, -1)) for x in ring)
         keys = ops.rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
         return Past(keys, values, filled)
 

@@ -58,8 +58,8 @@ class Backbone(nn.Module):
         """
 
         def unit(level: Tensor) -> Tensor:
-            level = level.float().contiguous(memory_format=torch.channels_last)
-            return ops.normalise(level, 1, MIN_NORM)
+            level = level.contiguous(memory_format=torch.channels_last)
+            return ops.normalise(level, 1, MIN_NORM).float()
 
         levels = tuple(
             FeatureLevel(map=unit(level), stride=float(stride), offset=float(offset))

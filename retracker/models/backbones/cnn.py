@@ -5,10 +5,13 @@ from functools import partial
 from typing import Any
 
 import torch
+import torch.nn.functional as F
 from jaxtyping import Float
 from torch import Tensor, nn
 
+from retracker.geometry.coords import is_half
 from retracker.models import ops
+from retracker.models.attention import full_precision
 from retracker.models.backbones.backbone import (
     Backbone,
     ImageNetNormalise,
@@ -166,6 +169,9 @@ class Smoothing(nn.Conv2d):
 
 def standardised(level: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
     """Each channel of each image with mean 0 and variance 1. Unlike InstanceNorm2d it takes a single cell."""
+    if is_half(level):  # one kernel, which sums in float32 without a copy in it
+        with full_precision(level):
+            return F.layer_norm(level, level.shape[-2:], eps=VARIANCE_EPSILON)
     centred = level.float() - level.float().mean((-2, -1), keepdim=True)
     variance = centred.square().mean((-2, -1), keepdim=True)
     return centred * (variance + VARIANCE_EPSILON).rsqrt()
