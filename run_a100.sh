@@ -44,7 +44,7 @@ if [[ -n "${SLURM_JOB_ID:-}" && "${SLURM_STEP_ID:-4294967290}" -ge 4294967280 &&
     # A name of its own: Lightning takes steps called "bash" or "interactive" for terminals.
     exec srun --job-name=retracker --kill-on-bad-exit=0 --wait=60 bash run_a100.sh "$experiment" "$@"
 fi
-num_gpus=$("$PYTHON" -c 'import torch; print(torch.cuda.device_count())')
+num_gpus=$("$PYTHON" -c 'from retracker.devices import usable_gpus; print(len(usable_gpus()))')
 launch=("$PYTHON") launcher=alone processes=()
 if [[ -n "${TORCHELASTIC_RUN_ID:-}" ]]; then
     launcher=torchrun

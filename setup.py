@@ -29,7 +29,7 @@ setup(
         "av>=19",
         "einops>=0.8",
         "aiohttp>=3.13",
-        "filelock>=3.12",
+        "filelock>=4.7",
         "fsspec>=2026.9",
         "h5py>=3.15",
         "huggingface-hub>=2",

@@ -108,6 +108,7 @@ TRACKER_CALLBACKS = (Pictures, MatchPictures, *VALIDATIONS)
 IGNORED_WARNINGS = (
     r".*module\(s\) in eval mode.*",  # frozen parts
     r".*LeafSpec.*",
+    r".*TensorFloat32 tensor cores.*",  # float32 is meant to be exact
     r".*ended before the epoch ended.*",  # the data streams go on from their own positions
     r".*when logging on epoch level in distributed setting.*",  # logged values are already reduced
     r".*torch.distributed.nn.functional.all_gather is deprecated.*",
@@ -214,6 +215,7 @@ def set_up_logs() -> None:
         warnings.filterwarnings("ignore", message=message)
     lightning = logging.getLogger("pytorch_lightning.utilities.rank_zero")
     lightning.addFilter(lambda record: "litlogger" not in record.getMessage())  # an advertisement
+    lightning.addFilter(lambda record: "Tensor Cores" not in record.getMessage())  # TF32 is off on purpose
 
 
 def warn_of_shared_store() -> None:
@@ -252,7 +254,7 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
         raise ValueError(
             f"recompute: only for trackers, which have frames; the net is a {type(net).__name__}"
         )
-    if cfg.compile is True and not will_replay(cfg, net):
+    if not will_replay(cfg, net) and cfg.compile is True:
         net.compile()
     try:
         return module(net=net, net_config=net_config)

@@ -145,6 +145,6 @@ def test_preflight_checks_the_cards_that_will_train(monkeypatch):
 
 
 def test_no_script_or_tool_counts_the_cards_by_itself():
-    files = [*ROOT.glob("scripts/*.sh"), *ROOT.glob("tools/**/*.py")]
+    files = [ROOT / "run_a100.sh", *ROOT.glob("scripts/*.sh"), *ROOT.glob("tools/**/*.py")]
     asks_torch = re.compile(r"cuda\.(device_count|is_available)")
     assert [path.name for path in files if asks_torch.search(path.read_text(encoding="utf-8"))] == []

@@ -18,6 +18,7 @@ from retracker.checkpoint.settings import with_settings
 from retracker.commands.part_options import PARTS, check_at_least
 from retracker.configuration import compose_config, quoted
 from retracker.host import STOPPED
+from retracker.launch.folders import claim
 from retracker.metrics.tracks import reliability
 from retracker.shell import check_folder, find_device, pick, refuse, say
 from retracker.stages.tracker import ReTracker
@@ -68,7 +69,7 @@ def run_part(args: Namespace) -> int:
     fitting = finishing.fitting_of(cfg, folder / "unfinished", say)
     set_up_logs()
     try:
-        with same_options(args, fitting.folder), finishing.stopped_by_signals():
+        with claim(folder), same_options(args, fitting.folder), finishing.stopped_by_signals():
             net = finishing.fit_parts(start, finishing.build_parts(cfg), fitting)
     except Preempted:
         say("stopped by a signal; the same command goes on from here")

@@ -92,7 +92,7 @@ class StreamModule(pl.LightningDataModule):
             multiprocessing_context=worker_start_method() if self.num_workers else None,
             collate_fn=self.collate,
             worker_init_fn=init_worker,
-            pin_memory=torch.cuda.is_available(),
+            pin_memory=self.trainer is not None and self.trainer.strategy.root_device.type == "cuda",
         )
         self._loaders.append(loader)
         return loader

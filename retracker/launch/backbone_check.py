@@ -19,7 +19,7 @@ from torch import Tensor, nn
 from retracker.checkpoint.building import build_backbone, is_stock, is_tracker
 from retracker.checkpoint.pretrained import enumerate_names, external_parts
 from retracker.configuration import to_dict
-from retracker.launch.place import choose_precision
+from retracker.devices import choose_precision
 from retracker.models.backbones.backbone import Backbone, freeze_statistics, start_training
 from retracker.models.backbones.xfeat import XFeat
 from retracker.types import FeaturePyramid

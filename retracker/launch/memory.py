@@ -12,7 +12,7 @@ from omegaconf import DictConfig, OmegaConf
 from retracker.checkpoint.building import build_outline, is_stock
 from retracker.configuration import to_dict
 from retracker.data.recordings import Pairs
-from retracker.launch.place import uses_gpu
+from retracker.devices import choose_precision, training_gpus
 from retracker.tracking.checks import check_tracker
 from retracker.training.cost import SLOW, FrameCost, Launch, Rates, frame_cost
 
@@ -46,7 +46,7 @@ class Mixture:
         needs_data = not is_stock(model)
         if not needs_data:
             net.to_empty(device="cpu")  # its memory is never touched
-        mixed = not str(cfg.trainer.precision).startswith(("32", "64"))
+        mixed = is_mixed(cfg.trainer)
         shapes = {(clips.size, clips.num_points) for clips in self.clips}
         costs = {shape: frame_cost(net, *shape, mixed=mixed, needs_data=needs_data) for shape in shapes}
         self.costs: list[FrameCost] = [costs[clips.size, clips.num_points] for clips in self.clips]
@@ -68,6 +68,14 @@ class Mixture:
         if self.is_replayed:  # with a graph for each dataset, at most
             return max(cost.replayed_bytes(num_frames, launch, len(self.clips)) for cost in self.costs) / GIB
         return max(cost.peak_bytes(num_frames, launch) for cost in self.costs) / GIB
+
+
+def is_mixed(trainer: DictConfig) -> bool:
+    """Whether a run computes in half precision: on this machine's GPUs, or without any, on an A100."""
+    precision = trainer.precision
+    if training_gpus(trainer.accelerator, trainer.devices):
+        precision = choose_precision(precision, trainer.accelerator, trainer.devices)
+    return not str(precision).startswith(("32", "64"))
 
 
 def clips_of(cfg: DictConfig, name: str) -> Clips:
@@ -109,10 +117,8 @@ def gpu_memory_gib(cfg: DictConfig) -> float | None:
         if not isinstance(stated, int | float) or not stated > 0:
             raise ValueError(f"gpu_memory_gb: expected a number above 0, such as 40, or null, got {stated!r}")
         return stated
-    if not uses_gpu(cfg.trainer.accelerator):
-        return None
-    gpus = [torch.cuda.get_device_properties(index) for index in range(torch.cuda.device_count())]
-    return min(gpu.total_memory for gpu in gpus) / GIB
+    gpus = training_gpus(cfg.trainer.accelerator, cfg.trainer.devices)
+    return min((torch.cuda.get_device_properties(index).total_memory / GIB for index in gpus), default=None)
 
 
 def choose_launch(mixture: Mixture, memory_gib: float, num_clips: int, fixed: Mapping[str, int]) -> Launch:

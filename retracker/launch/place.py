@@ -15,7 +15,6 @@ from lightning_fabric.plugins.environments import (
 )
 
 from retracker.devices import choose_precision as choose_precision
-from retracker.devices import num_devices as num_devices
 from retracker.devices import uses_gpu as uses_gpu
 from retracker.launch import DATE, MAY_SEARCH
 from retracker.launch.processes import start_ticks
@@ -115,10 +114,11 @@ def may_search(environ: Mapping[str, str]) -> bool:
 
 
 def _agent_start() -> str:
-    """When torchrun started: it is the parent of all processes of the run, restarted ones included."""
+    """When torchrun started, and its pid: it is the parent of all processes, restarted ones included."""
     ticks = start_ticks(os.getppid())
     if ticks is None or sys.platform == "win32":
         raise ValueError(f"torchrun: the run needs a name: --rdzv-id=NAME, or {DATE}=NAME")
     lines = Path("/proc/stat").read_text().splitlines()
     boot = next(int(line.split()[1]) for line in lines if line.startswith("btime"))
-    return time.strftime("%Y-%m-%d_%H-%M-%S", time.localtime(boot + ticks / os.sysconf("SC_CLK_TCK")))
+    started = time.localtime(boot + ticks / os.sysconf("SC_CLK_TCK"))
+    return f"{time.strftime('%Y-%m-%d_%H-%M-%S', started)}_{os.getppid()}"

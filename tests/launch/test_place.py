@@ -64,6 +64,6 @@ def test_the_trainer_is_as_large_as_the_launcher_says(environ, size, kind):
 def test_torchrun_without_a_name_is_named_after_its_start_or_refused_on_several_nodes():
     unnamed = TORCHRUN | {"TORCHELASTIC_RUN_ID": "none"}
     one = unnamed | {"GROUP_WORLD_SIZE": "1"}
-    assert run_id(one) == run_id(one) and len(run_id(one)) == len("2026-01-31_23-59-59")
+    assert run_id(one) == run_id(one) and len(run_id(one)) == len(f"2026-01-31_23-59-59_{os.getppid()}")
     with pytest.raises(ValueError, match="--rdzv-id=NAME"):
         run_id(unnamed)

@@ -118,6 +118,7 @@ class OnStandIn(pl.Callback):
 
 
 @OPTIMISERS
+@pytest.mark.filterwarnings("ignore:You have overridden `transfer_batch_to_device`")
 def test_between_logged_steps_the_host_reads_one_flag_a_step_late(optimiser, tmp_path):
     words = (
         *optimiser[:1],
@@ -131,4 +132,5 @@ def test_between_logged_steps_the_host_reads_one_flag_a_step_late(optimiser, tmp
     first, second, logged = gpu.stalls
     assert "tolist in tolist" not in first and logged.total() > second.total()
     del second["copy in <lambda>"]  # of the batches, to the GPU
+    del second["copy in _clip_grads_with_norm_"]  # no copy: torch's C++ sees where the stand-in's tensors are
     assert second == {"tolist in tolist": 1}
