@@ -15,6 +15,7 @@ from datetime import datetime
 from functools import cache
 from importlib.metadata import distributions
 from pathlib import Path
+from typing import cast
 
 import pytorch_lightning as pl
 import torch
@@ -53,7 +54,7 @@ class RunRecord(pl.Callback):
         if trainer.is_global_zero:
             start = describe_start(trainer) | {"hosts": sorted(set(hosts)), "hardware": hardware()}
             self._record = add_start(read_record(self.directory), self.config, start)
-            self._skipped_earlier = self._record["refused_steps"]
+            self._skipped_earlier = cast(list[int], self._record["refused_steps"])
             self._write(trainer, self._record)
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:

@@ -9,10 +9,10 @@ from small_training import SMALL_NET
 
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
-from retracker.launch.memory import USABLE_SHARE, Mixture, gpu_memory_gib, launch_of
-from retracker.launch.place import num_devices
+from retracker.devices import num_devices
+from retracker.launch.memory import USABLE_SHARE, Mixture, gpu_memory_gib, is_mixed, launch_of
 from retracker.train import clips_per_step, fitted_to_gpus
-from retracker.training.cost import Launch, WorkCounter, frame_cost, propagate, supervised_outputs
+from retracker.training.cost import SLOW, Launch, WorkCounter, frame_cost, propagate, supervised_outputs
 from retracker.types import Queries
 
 RECIPE = ("+experiment=base", "model=tiny", *SMALL_NET, "model.image_size=512", "data=rendered")
@@ -76,9 +76,21 @@ def test_without_a_gpu_the_recipe_stays(fitted):
     assert launch_of(fitted("trainer.accelerator=cpu")) == Launch(1, 8, 8)
 
 
-def test_the_smallest_gpu_decides(monkeypatch):
-    install_cards(monkeypatch, "H100", "A100")
+def test_the_smallest_gpu_that_trains_decides(monkeypatch):
+    install_cards(monkeypatch, "H100", "A100", "V100")
     assert gpu_memory_gib(compose_config("train", [])) == 40
+
+
+@pytest.mark.parametrize(("cards", "expected"), [(["T4"], False), (["A100"], True), ([], True)])
+def test_memory_is_counted_in_the_precision_of_the_card(cards, expected, monkeypatch):
+    install_cards(monkeypatch, *cards)
+    assert is_mixed(compose_config("train", []).trainer) is expected
+
+
+def test_graphs_take_memory_and_spare_the_launches():
+    plain, launch = Mixture(compose_config("train", [*RECIPE, "compile=false"])), Launch(1, 0, 0)
+    assert plain.peak_gib(launch) < mixture().peak_gib(launch)
+    assert plain.seconds(launch, SLOW) > mixture().seconds(launch, SLOW)
 
 
 def test_a_memory_that_is_no_number_is_named():

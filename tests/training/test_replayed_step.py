@@ -32,11 +32,11 @@ TURNED = (*BRIEF, "model=tiny_packaged", "ckpt=tiny", "module.supervision.turn_t
 RECOMPUTED = (*SMALL, "recompute.encode=2", "recompute.follow=1", "model.detach_after=2")
 
 
-def prepared(*words, num_batches=1, fresh=True):
+def prepared(*words, num_batches=1):
     """A module whose layers of zeros are shaken, and the first batches of its run."""
     cfg = compose_config("train", words)
     torch.manual_seed(0)
-    module, data = build_module(cfg, fresh=fresh), build_data(cfg)
+    module, data = build_module(cfg, fresh=True), build_data(cfg)
     with torch.no_grad():
         for weight in module.net.parameters():
             weight += 0.02 * weight.requires_grad * torch.randn_like(weight)
@@ -81,7 +81,7 @@ def test_a_trace_gives_the_plain_step_of_other_batches_steps_and_weights(words, 
 @pytest.mark.parametrize("model", ["small", "base", "dino"])
 def test_the_step_traces_whole_without_numbers(model):
     words = TURNED if model == "dino" else SMALL
-    module, [batch] = prepared(*words, f"model={model}", "data.train.synthetic.num_frames=2", fresh=False)
+    module, [batch] = prepared(*words, f"model={model}", "data.train.synthetic.num_frames=2")
     with FakeTensorMode(allow_non_fake_inputs=True) as fake, torch.autocast("cpu", torch.bfloat16):
         inputs = Inputs(batch=batch.map(fake.from_tensor), step=torch.zeros((), dtype=torch.long))
         outputs = differentiate(module.objective, module.net, inputs)
@@ -153,7 +153,7 @@ class Counting:
 @pytest.mark.parametrize(
     ("term", "why"),
     [
-        (reads_a_number, "test_replayed_step.py, line"),
+        (reads_a_number, "waits for the device"),
         (reads_names, "TypeError in"),
         (
             lambda prediction, _: prediction.tracks.mean() * (random.random() < 2),
