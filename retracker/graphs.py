@@ -24,6 +24,7 @@ class CudaGraphs:
         before = torch.cuda.get_sync_debug_mode()
         with self._on_own_stream(), warnings.catch_warnings():
             warnings.filterwarnings("ignore", "Synchronization debug mode is a prototype")
+            function(inputs)  # this time it may wait: it copies its constants, and Inductor times its kernels
             torch.cuda.set_sync_debug_mode("error")
             try:
                 function(inputs)

@@ -273,8 +273,11 @@ def freeze_and_cache(net: nn.Module, cfg: DictConfig) -> None:
     """Apply ``train_only`` and ``cache_tokens``, which the saved configurations of 0.2.0 lack."""
     if "train_only" in cfg:
         train_only(net, cfg.train_only)
-    if "cache_tokens" in cfg and cfg.cache_tokens and not will_replay(cfg, net):
-        cache_tokens(net, instantiate(cfg.cache))
+    if "cache_tokens" in cfg and cfg.cache_tokens:
+        if will_replay(cfg, net):
+            log.info("cache_tokens: a replayed step computes the tokens instead; compile=false caches them")
+        else:
+            cache_tokens(net, instantiate(cfg.cache))
 
 
 def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:

@@ -16,7 +16,7 @@ train_only: [backbone.dino.from_*, backbone.dino.to_map, "*.semantic_*"]
 cache_tokens: true
 cache: {limit_gb: 20}
 data:
-  distinct: 768 # a further pass takes half as long
+  distinct: 768 # on a CPU, a further pass takes half as long
   train:
     films: {root: "${labels}/train"}
     sprites: {num_frames: 10, pace: [1.2, 4.0]}

@@ -27,7 +27,7 @@ TESTED = MappingProxyType(
         "relu_of_sum_with_sine": "817f02dfaa57",
         "rotate": "2fbd86630a8d",
         "attention": "13e36f16acfa",
-        "attend_to_past": "68127acd55dc",
+        "attend_to_past": "4d2e68839a2d",
         "dot_products": "42f33ff10a5e",
         "best_cell": "023937668ce3",
         "best_cell_near": "1399c4cd4efa",

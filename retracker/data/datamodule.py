@@ -69,6 +69,14 @@ class StreamModule(pl.LightningDataModule):
         self.deaths = ""  # describes dead workers after a failure
         self._loaders: list[DataLoader] = []
         self._resumed = {"samples": 0, "step": 0}  # if a checkpoint lacks it, its batch size is assumed
+        self._pins_memory = False
+
+    def setup(self, stage: str) -> None:  # noqa: ARG002  Lightning's signature
+        self.prepare_for(self.trainer.strategy.root_device)
+
+    def prepare_for(self, device: torch.device) -> None:
+        """Make batches as the device that trains takes them best."""
+        self._pins_memory = device.type == "cuda"
 
     def train_dataloader(self) -> DataLoader:
         """The stream from the run's position. Ranks take turns, so each batch is a run of positions."""
@@ -92,7 +100,7 @@ class StreamModule(pl.LightningDataModule):
             multiprocessing_context=worker_start_method() if self.num_workers else None,
             collate_fn=self.collate,
             worker_init_fn=init_worker,
-            pin_memory=self.trainer is not None and self.trainer.strategy.root_device.type == "cuda",
+            pin_memory=self._pins_memory,
         )
         self._loaders.append(loader)
         return loader
@@ -158,13 +166,10 @@ class DataModule(StreamModule):
         clips = val if distinct is None else Subset(stream, range(distinct))
         super().__init__(stream, clips, collate_clips, batch_size, num_workers)
         self._augment, self._fixed_points = augment, fixed_points
-        self.collate_for(torch.device("cpu"))
+        self.prepare_for(torch.device("cpu"))
 
-    def setup(self, stage: str) -> None:  # noqa: ARG002  Lightning's signature
-        self.collate_for(self.trainer.strategy.root_device)
-
-    def collate_for(self, device: torch.device) -> None:
-        """Choose how clips are batched for the device that trains."""
+    def prepare_for(self, device: torch.device) -> None:
+        super().prepare_for(device)
         is_fixed = device.type == "cuda" if self._fixed_points == "auto" else self._fixed_points
         self.collate = partial(collate_fixed_points, self._augment) if is_fixed else collate_clips
 

@@ -14,7 +14,7 @@ from lightning_fabric.plugins.environments import (
     TorchElasticEnvironment,
 )
 
-from retracker.devices import choose_precision as choose_precision
+from retracker.devices import choose_precision as choose_precision  # for scripts that check a launch
 from retracker.devices import uses_gpu as uses_gpu
 from retracker.launch import DATE, MAY_SEARCH
 from retracker.launch.processes import start_ticks

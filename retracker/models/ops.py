@@ -174,7 +174,8 @@ def attend_to_past(
     q, k, v = (x.to(dtype).unflatten(-1, past_keys.shape[-2:])[:, :, None] for x in (query, key, value))
     q = q * q.shape[-1] ** -0.5
     past = (q * past_keys).sum(-1, dtype=dtype).masked_fill(~filled[..., None], float("-inf"))  # B N F h
-    weight = torch.cat([(q * k).sum(-1, dtype=dtype), past], dim=2).softmax(2, dtype=dtype)[..., None]
+    weight = torch.cat([(q * k).sum(-1, dtype=dtype), past], dim=2).float().softmax(2)
+    weight = weight.to(dtype)[..., None]
     recalled = (weight[:, :, 1:] * past_values).sum(2, keepdim=True, dtype=dtype)
     return (weight[:, :, :1] * v + recalled).flatten(2)
 

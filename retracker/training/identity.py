@@ -127,9 +127,12 @@ def changed_settings(before: Mapping, after: Mapping) -> dict[str, list]:
     ignored = list(CIRCUMSTANCES)
     if after.get("global_batch") or after.get("target_batch"):
         ignored.append("data.batch_size")  # a step has the same clips with any
+    changed = changes(with_folders_by_key(before), with_folders_by_key(after))
+    if changed.get("trainer.precision") == ["bf16-mixed", "auto"]:  # what auto is wherever bf16 can run well
+        del changed["trainer.precision"]
     return {
         key: values
-        for key, values in changes(with_folders_by_key(before), with_folders_by_key(after)).items()
+        for key, values in changed.items()
         if key in DECISIVE_OF_TRAINER or not any(is_within(key, section) for section in ignored)
     }
 

@@ -7,13 +7,14 @@ loss whose backward pass only hands over the gradients, so DDP, accumulation and
 import logging
 import random
 import traceback
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from contextlib import AbstractContextManager
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -27,10 +28,7 @@ from retracker.types import TensorStruct, Tracks, VideoSample
 
 log = logging.getLogger(__name__)
 MAX_SHAPES = 16  # of batches; each needs a graph of its own
-# Relative differences from the plain step that pass for rounding. Fused kernels round at other places, and a
-# point that then takes another match has another gradient.
-LOSS_TOLERANCE = 0.05
-GRADIENT_TOLERANCE = 0.5
+NEGLIGIBLE_SHARE = 0.01  # of the whole loss or gradient: smaller parts may differ as much as one of this size
 Scored = tuple[Tracks, Float[Tensor, ""], dict[str, Float[Tensor, ""]]]  # tracks, their loss, and its terms
 Objective = Callable[[Network, VideoSample, Int[Tensor, ""]], Scored]  # of a net, a batch and the step
 
@@ -53,6 +51,18 @@ class Outputs:
     gradients: Mapping[str, Tensor]  # of the weights that the loss depends on
 
 
+class Way(NamedTuple):
+    """How a step is replayed, and which relative differences from the plain step then pass for rounding."""
+
+    name: str
+    loss_tolerance: float  # of each term
+    gradient_tolerance: float  # of each part of the net
+
+
+REPLAYED = Way("replayed", 0.02, 0.2)  # the same kernels, but a GPU sums in any order, and partly in bf16
+FUSED = Way("fused", 0.1, 0.5)  # it rounds at other places, and some points then take another match
+
+
 class NotReplayable(Exception):
     """A graph would not compute what the plain step does."""
 
@@ -66,10 +76,8 @@ class Replay:
 
     def __init__(self, objective: Objective, net: Network, graphs: CudaGraphs, *, fuse: bool) -> None:
         self._objective, self._net, self._recorder = objective, net, graphs
-        self._twins = [twin_of(net)]  # the nets that may be replayed, the fastest last
-        if fuse:
-            self._twins.append(twin_of(net))
-            self._twins[-1].compile(options={"fallback_random": True})  # dropout as in the plain step
+        self._ways = [REPLAYED, FUSED] if fuse else [REPLAYED]  # that have not failed, the fastest last
+        self._twin: Network | None = None  # for the last of them
         self._shapes: set[Hashable] = set()  # all that were seen
         self._inputs: dict[Hashable, Inputs] = {}  # of the shapes that passed the comparison
         self._graphs: dict[Hashable, Callable[[], Outputs]] = {}
@@ -77,15 +85,15 @@ class Replay:
     @property
     def way(self) -> str:
         """How the step runs now."""
-        return ("plain", "replayed", "fused")[len(self._twins)]
+        return self._ways[-1].name if self._ways else "plain"
 
     def __call__(self, batch: VideoSample, step: Int[Tensor, ""]) -> Scored:
         """As the objective, but only the loss has a gradient. The next call overwrites the tracks."""
         inputs = Inputs(batch=batch, step=step)
         shape = tuple((x.shape, x.dtype) for x in inputs.tensors())
-        if self._twins and shape not in self._inputs:
+        if self._ways and shape not in self._graphs:
             self._prepare(shape, inputs)
-        if shape not in self._inputs:
+        if shape not in self._graphs:
             return self._objective(self._net, batch, step)
 
         outputs = self._replay(shape, inputs)
@@ -94,9 +102,9 @@ class Replay:
         return outputs.tracks, loss, {name: value.clone() for name, value in outputs.terms.items()}
 
     def release(self) -> None:
-        """Free the memory of all graphs. The next batch of each shape is compared and captured anew."""
-        self._inputs.clear()
-        self._drop_graphs()
+        """Free the memory of all graphs. They are captured again for the next batch."""
+        self._graphs.clear()
+        self._recorder.release()
 
     def _replay(self, shape: Hashable, inputs: Inputs) -> Outputs:
         for own, given in zip(self._inputs[shape].tensors(), inputs.tensors(), strict=True):
@@ -104,53 +112,57 @@ class Replay:
         return self._graphs[shape]()
 
     def _prepare(self, shape: Hashable, inputs: Inputs) -> None:
-        """Capture the fastest graph that agrees with the plain step on this batch, if there is one."""
+        """Capture the graphs of all shapes in the fastest way that works, if there is one."""
+        self.release()  # a step outside the graphs needs their memory
         self._shapes.add(shape)
         if len(self._shapes) > MAX_SHAPES:
-            return self._go_on_plainly(f"its batches come in more than {MAX_SHAPES} shapes")
-        self._drop_graphs()  # the plain step needs their memory
-        host_random = host_random_state(inputs.step.device)
-        with same_random_numbers(inputs.step.device):
-            expected = differentiate(self._objective, self._twins[0], inputs)
-            if host_random_state(inputs.step.device) != host_random:
-                return self._go_on_plainly("it draws random numbers on the host")
-        if not nn.utils.get_total_norm([expected.loss, *expected.gradients.values()]).isfinite():
-            return self.release()  # there is nothing to compare: the next batch will tell
+            return self._give_up(len(self._ways), f"its batches come in more than {MAX_SHAPES} shapes")
+        expected = None
+        if shape not in self._inputs:
+            host_random = host_random_state(inputs.step.device)
+            with same_random_numbers(inputs.step.device):
+                expected = differentiate(self._objective, self._net, inputs)
+                if host_random_state(inputs.step.device) != host_random:
+                    return self._give_up(len(self._ways), "it draws random numbers on the host")
+            if not nn.utils.get_total_norm([expected.loss, *expected.gradients.values()]).isfinite():
+                return None  # there is nothing to compare: the next batch will tell
+            # A graph would keep the names of one batch, so a step that reads them must fail.
+            nameless = replace(inputs.batch, name=None)  # type: ignore[arg-type]
+            self._inputs[shape] = replace(inputs, batch=nameless).map(Tensor.clone)
 
-        while self._twins:
-            try:
-                return self._try(shape, inputs, expected)
-            except Exception as error:  # noqa: BLE001 -- Inductor, CUDA and users' parts raise all kinds
-                failed, why = self.way, describe(error)
-                self._twins.pop()
-                instead = "is replayed without that" if self._twins else "runs plainly"
-                log.warning("the training step cannot be %s, and %s: %s", failed, instead, why)
-            self.release()
-        return None
+        try:
+            with same_random_numbers(inputs.step.device):
+                self._capture_all()
+            if expected is not None:
+                with same_random_numbers(inputs.step.device):
+                    check_agreement(self._replay(shape, inputs), expected, self._ways[-1])
+            return None
+        except Exception as error:  # noqa: BLE001 -- Inductor, CUDA and users' parts raise all kinds
+            why = describe(error)
+        self._give_up(1, why)
+        return self._prepare(shape, inputs) if self._ways else None
 
-    def _try(self, shape: Hashable, inputs: Inputs, expected: Outputs) -> None:
-        # A graph would keep the names of one batch, so a step that reads them must fail.
-        own = replace(inputs, batch=replace(inputs.batch, name=None)).map(Tensor.clone)  # type: ignore[arg-type]
-        step = partial(differentiate, self._objective, self._twins[-1])
-        with same_random_numbers(inputs.step.device):
-            if self._twins[-1].compiled:
-                step(own)  # Inductor times its kernels, for which it waits
-            self._recorder.rehearse(step, own)
-        self._inputs[shape] = own
+    def _capture_all(self) -> None:
+        if self._twin is None:
+            self._twin = twin_of(self._net)
+            if self._ways[-1] is FUSED:
+                self._twin.compile(options={"fallback_random": True})  # dropout as in the plain step
+        step = partial(differentiate, self._objective, self._twin)
+        for inputs in self._inputs.values():
+            self._recorder.rehearse(step, inputs)
         # The largest first: the others then fit into its blocks of memory.
-        for known in sorted(self._inputs, key=lambda known: -self._inputs[known].batch.video.numel()):
-            self._graphs[known] = self._recorder.capture(step, self._inputs[known])
-        with same_random_numbers(inputs.step.device):
-            check_agreement(self._replay(shape, inputs), expected)
+        for shape in sorted(self._inputs, key=lambda shape: -self._inputs[shape].batch.video.numel()):
+            self._graphs[shape] = self._recorder.capture(step, self._inputs[shape])
 
-    def _go_on_plainly(self, why: str) -> None:
-        log.warning("the training step cannot be replayed, and runs plainly: %s", why)
-        self._twins.clear()
+    def _give_up(self, num_ways: int, why: str) -> None:
+        """Drop the fastest ways, and say so."""
+        failed = self._ways[-num_ways].name
+        del self._ways[-num_ways:]
+        instead = "is replayed without that" if self._ways else "runs plainly"
+        log.warning("the training step cannot be %s, and %s: %s", failed, instead, why)
+        self._twin = None
+        self._inputs.clear()
         self.release()
-
-    def _drop_graphs(self) -> None:
-        self._graphs.clear()
-        self._recorder.release()
 
 
 def differentiate(objective: Objective, net: Network, inputs: Inputs) -> Outputs:
@@ -191,19 +203,30 @@ def twin_of(net: Network) -> Network:
     return deepcopy(net, shared)
 
 
-def check_agreement(found: Outputs, expected: Outputs) -> None:
-    """Raise NotReplayable unless loss and gradients are the same up to rounding."""
-    if found.gradients.keys() != expected.gradients.keys():
-        raise NotReplayable("other weights get gradients than in the plain step")
-    for name, ours, theirs, tolerance in (
-        ("loss", [found.loss], [expected.loss], LOSS_TOLERANCE),
-        ("gradient", [*found.gradients.values()], [*expected.gradients.values()], GRADIENT_TOLERANCE),
+def check_agreement(found: Outputs, expected: Outputs, way: Way) -> None:
+    """Raise NotReplayable unless the loss, its terms and each part's gradient are the same up to rounding."""
+    if differing := sorted(found.gradients.keys() ^ expected.gradients.keys()):
+        raise NotReplayable(f"{differing[0]} gets a gradient in only one of the graph and the plain step")
+    for kind, parts, tolerance in (
+        ("loss", lambda x: {"in all": x.loss, **x.terms}, way.loss_tolerance),
+        ("gradient of", gradients_by_part, way.gradient_tolerance),
     ):
-        difference = nn.utils.get_total_norm(torch._foreach_sub(ours, theirs))
-        size = nn.utils.get_total_norm(theirs)
-        log.debug("the %s of the graph differs by %.2g of %.2g", name, difference, size)
-        if not difference <= tolerance * size:
-            raise NotReplayable(f"its {name} differs from that of the plain step by {difference / size:.0%}")
+        ours, theirs = parts(found), parts(expected)
+        negligible = NEGLIGIBLE_SHARE * nn.utils.get_total_norm(theirs.values())
+        for name, value in theirs.items():
+            difference, size = (ours[name] - value).norm(), value.norm().maximum(negligible)
+            message = f"its {kind} {name} differs from that of the plain step by {difference / size:.1%}"
+            log.debug("%s: %s", way.name, message)
+            if not difference <= tolerance * size:
+                raise NotReplayable(message)
+
+
+def gradients_by_part(outputs: Outputs) -> dict[str, Float[Tensor, " _"]]:
+    """The gradients of each child of the net, as one vector."""
+    parts = defaultdict(list)
+    for name, gradient in outputs.gradients.items():
+        parts[name.partition(".")[0]].append(gradient.flatten())
+    return {part: torch.cat(gradients) for part, gradients in parts.items()}
 
 
 def same_random_numbers(device: torch.device) -> AbstractContextManager:

@@ -13,9 +13,9 @@ from retracker.training.module import TrackingModule
 from retracker.training.replay import Replay
 
 log = logging.getLogger(__name__)
-# Compiling takes minutes, and then saves about a tenth of a second in each batch.
-BATCHES_WORTH_FUSING = 5000
-SECONDS_WORTH_FUSING = 1200
+# Compiling takes minutes for each shape of batches, and then saves a fraction of a second in each batch.
+BATCHES_WORTH_FUSING = 5000  # for each dataset, which may have a shape of its own
+SECONDS_WORTH_FUSING = 3600
 
 
 class Replaying(pl.Callback):
@@ -27,6 +27,8 @@ class Replaying(pl.Callback):
     def on_train_start(self, trainer: pl.Trainer, pl_module: TrackingModule) -> None:  # type: ignore[override]
         if why := obstacle(trainer, pl_module):
             log.warning("the training step cannot be replayed, and runs plainly: %s", why)
+            if self.always_fuse:
+                pl_module.net.compile()
             return
         fuse = self.always_fuse or is_worth_fusing(trainer)
         pl_module.replay = Replay(pl_module.objective, pl_module.net, CudaGraphs(pl_module.device), fuse=fuse)
@@ -46,8 +48,9 @@ class Replaying(pl.Callback):
 
 def obstacle(trainer: pl.Trainer, module: TrackingModule) -> str | None:
     """What speaks against a replay, and no comparison with the plain step would show."""
-    if type(module).compute_loss is not TrackingModule.compute_loss:
-        return f"{type(module).__name__} overrides compute_loss, where only objective can be replayed"
+    for name in ("compute_loss", "training_scores"):  # a replay gives them only tracks, without gradients
+        if getattr(type(module), name) is not getattr(TrackingModule, name):
+            return f"{type(module).__name__} overrides {name}"
     if getattr(trainer.precision_plugin, "scaler", None) is not None:
         return f"trainer.precision={trainer.precision} scales the loss"
     if trainer._detect_anomaly:
@@ -57,7 +60,10 @@ def obstacle(trainer: pl.Trainer, module: TrackingModule) -> str | None:
 
 def is_worth_fusing(trainer: pl.Trainer) -> bool:
     """Whether enough batches and time are left to pay for compiling."""
+    if any(isinstance(each, ByTheClock) for each in trainer.callbacks):
+        return False  # its learning rate's warm-up would pass meanwhile
     num_batches = (trainer.max_steps - trainer.global_step) * trainer.accumulate_grad_batches
-    seconds = [each.limit_s - each.elapsed_s for each in trainer.callbacks if isinstance(each, ByTheClock)]
-    seconds += [each.time_remaining() or inf for each in trainer.callbacks if isinstance(each, Timer)]
-    return num_batches >= BATCHES_WORTH_FUSING and min(seconds, default=inf) >= SECONDS_WORTH_FUSING
+    num_datasets = len(trainer.datamodule.stream.names)
+    limits = [each.time_remaining() or inf for each in trainer.callbacks if isinstance(each, Timer)]
+    has_time = min(limits, default=inf) >= SECONDS_WORTH_FUSING
+    return has_time and num_batches >= BATCHES_WORTH_FUSING * num_datasets

@@ -291,8 +291,16 @@ def test_the_joint_mixture_is_read_from_the_layouts_of_its_data_sets(tmp_path):
 
 @pytest.mark.gpu
 def test_batches_arrive_in_pinned_memory(tree):
-    batch = next(iter(mixed(tree, num_workers=1).train_dataloader()))
-    assert [tensor.is_pinned() for tensor in batch.tensors()] == [True] * 10
+    data = mixed(tree, num_workers=1)
+    data.prepare_for(torch.device("cuda"))
+    assert {tensor.is_pinned() for tensor in next(iter(data.train_dataloader())).tensors()} == {True}
+
+
+@pytest.mark.parametrize(("device", "is_padded"), [("cpu", False), ("cuda", True)])
+def test_by_default_only_a_gpu_gets_fixed_points(device, is_padded):
+    data = data_module(CLIPS, fixed_points=compose_config("train", []).data.fixed_points)
+    data.prepare_for(torch.device(device))
+    assert (data.collate([CLIPS["clips"][0]]).tracks.shape[-2] == 32) is is_padded
 
 
 @pytest.mark.parametrize(

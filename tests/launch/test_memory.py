@@ -35,8 +35,8 @@ def fitted(monkeypatch):
 
 
 def test_a_larger_gpu_takes_more_clips_at_once_and_both_fit(fitted):
-    launches = {gib: launch_of(fitted(f"gpu_memory_gb={gib}")) for gib in (40, 80)}
-    assert 1 < launches[40].batch_size < launches[80].batch_size
+    launches = {gib: launch_of(fitted(f"gpu_memory_gb={gib}")) for gib in (16, 80)}
+    assert 1 < launches[16].batch_size < launches[80].batch_size
     assert all(mixture().peak_gib(launch) <= USABLE_SHARE * gib for gib, launch in launches.items())
 
 

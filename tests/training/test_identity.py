@@ -14,7 +14,7 @@ from retracker import finishing
 from retracker.configuration import compose_config, to_dict
 from retracker.launch import DATE, MAY_SEARCH
 from retracker.train import main
-from retracker.training.identity import run_to_resume, store_config
+from retracker.training.identity import changed_settings, run_to_resume, store_config
 from retracker.training.summary import read_record
 
 LR = "module.optimisation.optimizer.lr"
@@ -179,3 +179,11 @@ def test_unfinished_parts_of_other_weights_are_not_continued(tmp_path):
     assert finishing.unfinished_run(second) is None
     store_config(second, tmp_path / "parts/1/parts/hash", is_fresh=True)
     assert finishing.unfinished_run(first) == tmp_path / "parts/0"
+
+
+def test_a_run_that_stated_bf16_is_continued_where_the_precision_is_chosen():
+    stated, chosen, other = (
+        to_dict(compose_config("train", ["trainer=ddp", f"trainer.precision={precision}"]))
+        for precision in ("bf16-mixed", "auto", "32-true")
+    )
+    assert not changed_settings(stated, chosen) and "trainer.precision" in changed_settings(stated, other)

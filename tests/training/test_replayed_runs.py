@@ -81,9 +81,10 @@ def replay_on_this_rank(folder, *words):
     torch.save(weights(trainer), folder / f"{os.environ['LOCAL_RANK']}.pt")
 
 
-def test_two_ranks_that_replay_end_as_one_that_does_not(tmp_path):
+@OPTIMISERS
+def test_two_ranks_that_replay_end_as_one_that_does_not(optimiser, tmp_path):
     words = (
-        *ADAMW,
+        *optimiser[:1],  # SOAP's first eigenvectors are partly those of rounding errors
         NO_VALIDATION,
         NO_SAVING,
         "global_batch=4",
@@ -120,6 +121,7 @@ class OnStandIn(pl.Callback):
 @OPTIMISERS
 @pytest.mark.filterwarnings("ignore:You have overridden `transfer_batch_to_device`")
 def test_between_logged_steps_the_host_reads_one_flag_a_step_late(optimiser, tmp_path):
+    """SOAP also waits in each step in which it renews its eigenvectors, which none of these does."""
     words = (
         *optimiser[:1],
         NO_VALIDATION,

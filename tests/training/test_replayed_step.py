@@ -1,6 +1,7 @@
 """A step that is replayed computes what the plain one does, or else it is not replayed."""
 
 import random
+import threading
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -8,6 +9,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from pytorch_lightning.callbacks import Timer
 from small_training import BESIDE_PAIRS, PAIRS, QUICK, SMALL_NET
 from stand_in_gpu import GPU, StandInGpu
 from torch._dynamo.backends.common import aot_autograd
@@ -75,6 +77,10 @@ def test_a_trace_gives_the_plain_step_of_other_batches_steps_and_weights(words, 
     num_shapes = len({(batch.video.shape, batch.flow is None) for batch in batches})
     assert replayed.way == "replayed" and num_shapes < num_batches
     assert graphs.num_captures == sum(range(num_shapes + 1))  # each new one begins the pool anew
+    replayed.release()  # as for a validation
+    graphs.num_captures = 0
+    assert_as_plain(module, replayed, batches[0])
+    assert graphs.num_captures == num_shapes
 
 
 @pytest.mark.usefixtures("shallow")
@@ -122,7 +128,10 @@ def compiled(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.usefixtures("shallow")
 @pytest.mark.filterwarnings("ignore:Your compiler for AOTAutograd")
-@pytest.mark.parametrize("words", [(*SMALL, "model=small", "model.detach_after=2"), (*TURNED, "model=dino")])
+@pytest.mark.parametrize(
+    "words",
+    [(*SMALL, "model=small", "model.detach_after=2"), (*SMALL, "model=base"), (*TURNED, "model=dino")],
+)
 def test_encode_and_follow_are_compiled_once(words, compiled, monkeypatch):
     monkeypatch.setattr("retracker.models.network.can_read", lambda _: False)
     module, batches = prepared(*words, *SCHEDULED, num_batches=2)
@@ -163,7 +172,7 @@ class Counting:
             lambda prediction, _: prediction.tracks.mean() * (np.random.rand() < 2),
             "random numbers on the host",
         ),
-        (Counting(), "its loss differs from that of the plain step"),
+        (Counting(), "differs from that of the plain step"),
     ],
 )
 def test_a_step_that_a_graph_would_get_wrong_runs_plainly_and_says_why_once(term, why, caplog):
@@ -177,6 +186,34 @@ def test_a_step_that_a_graph_would_get_wrong_runs_plainly_and_says_why_once(term
     assert replayed.way == "plain" and why in message and "\n" not in message
 
 
+def with_adapter(layer):
+    """A copy of the net would still call this layer's adapter, not its own."""
+    layer.adapter = torch.nn.Linear(layer.in_features, layer.out_features)
+    layer.register_forward_hook(lambda _, inputs, output: output + layer.adapter(*inputs))
+
+
+def with_lock(layer):
+    layer.lock = threading.Lock()
+
+
+@pytest.mark.parametrize(("change", "why"), [(with_adapter, "adapter.bias gets a"), (with_lock, "TypeError")])
+def test_a_net_that_cannot_be_copied_runs_plainly(change, why, caplog):
+    module, [batch] = prepared(*SMALL)
+    change(module.net.coarse.decode_query)
+    replayed = Replay(module.objective, module.net, TracedGraphs(), fuse=False)
+    assert_as_plain(module, replayed, batch)
+    assert replayed.way == "plain" and why in caplog.text
+
+
+@pytest.mark.parametrize("part", ["backbone", "coarse", "refiner"])
+def test_a_graph_that_loses_the_gradient_of_one_part_is_refused(part):
+    module, [batch] = prepared(*SMALL)
+    right = differentiate(module.objective, module.net, Inputs(batch=batch, step=torch.tensor(0)))
+    gradients = {name: x * (not name.startswith(part)) for name, x in right.gradients.items()}
+    with pytest.raises(replay.NotReplayable, match=f"gradient of {part} differs"):
+        replay.check_agreement(replace(right, gradients=gradients), right, replay.FUSED)
+
+
 def test_a_step_that_cannot_be_fused_is_still_replayed(monkeypatch, caplog):
     def no_compiler(*_, **__):
         raise RuntimeError("Failed to find C compiler.\nPlease specify one.")
@@ -187,6 +224,16 @@ def test_a_step_that_cannot_be_fused_is_still_replayed(monkeypatch, caplog):
     assert_as_plain(module, replayed, batch)
     [message] = caplog.messages
     assert replayed.way == "replayed" and message.endswith("Failed to find C compiler.")
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:Your compiler for AOTAutograd")
+def test_a_compiled_step_is_replayed_on_other_batches(compiled):
+    module, batches = prepared(*RECOMPUTED, *SCHEDULED, num_batches=2)
+    replayed = Replay(module.objective, module.net, TracedGraphs(), fuse=True)
+    for step, batch in enumerate(batches):
+        assert_as_plain(module, replayed, batch, step, atol=1e-4, rtol=1e-3)  # it sums in another order
+    assert replayed.way == "fused" and "follow" in compiled
 
 
 def test_a_first_batch_that_is_not_finite_decides_nothing(caplog):
@@ -203,27 +250,35 @@ def test_batches_of_too_many_shapes_run_plainly(monkeypatch, caplog):
     module, [batch] = prepared(*SMALL)
     replayed = Replay(module.objective, module.net, TracedGraphs(), fuse=False)
     assert_as_plain(module, replayed, batch)
-    replayed.release()  # as for a validation
     assert_as_plain(module, replayed, replace(batch, video=batch.video[..., :32]))
     assert replayed.way == "plain" and "more than 1 shapes" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("steps_done", "accumulate", "minutes", "is_fused"),
-    [(0, 1, [], True), (9000, 1, [], False), (9000, 8, [], True), (0, 1, [9], False), (0, 1, [130], True)],
+    ("changes", "is_fused"),
+    [
+        ({}, True),
+        ({"global_step": 9000}, False),
+        ({"global_step": 9000, "accumulate_grad_batches": 8}, True),
+        ({"datamodule": SimpleNamespace(stream=SimpleNamespace(names="abc"))}, False),
+        ({"callbacks": [Timer("00:00:30:00")]}, False),
+        ({"callbacks": [Timer("00:12:00:00")]}, True),
+        ({"callbacks": [ByTheClock(130, total_steps=10_000)]}, False),
+    ],
 )
-def test_only_a_long_run_is_fused(steps_done, accumulate, minutes, is_fused):
-    clocks = [ByTheClock(each, total_steps=10_000) for each in minutes]
-    progress = {"max_steps": 10_000, "global_step": steps_done, "accumulate_grad_batches": accumulate}
-    assert is_worth_fusing(SimpleNamespace(**progress, callbacks=clocks)) is is_fused
+def test_only_a_long_run_is_fused(changes, is_fused):
+    trainer = {"max_steps": 10_000, "global_step": 0, "accumulate_grad_batches": 1, "callbacks": []}
+    trainer["datamodule"] = SimpleNamespace(stream=SimpleNamespace(names="a"))
+    assert is_worth_fusing(SimpleNamespace(**trainer | changes)) is is_fused
 
 
-def test_a_loss_that_a_subclass_adds_to_is_not_replayed():
+@pytest.mark.parametrize("method", ["compute_loss", "training_scores"])
+def test_a_subclass_that_needs_the_whole_prediction_is_not_replayed(method):
     module, _ = prepared(*SMALL)
     trainer = SimpleNamespace(precision_plugin=None, _detect_anomaly=False)
     assert obstacle(trainer, module) is None
-    module.__class__ = type("Own", (TrackingModule,), {"compute_loss": lambda *_: None})
-    assert "Own overrides compute_loss" in obstacle(trainer, module)
+    module.__class__ = type("Own", (TrackingModule,), {method: lambda *_: None})
+    assert obstacle(trainer, module) == f"Own overrides {method}"
 
 
 def test_an_unknown_way_to_compile_is_named():
@@ -250,12 +305,22 @@ def test_a_cuda_graph_gives_the_plain_step(words):
 
 
 @pytest.mark.gpu
+@pytest.mark.parametrize("words", [SMALL, RECOMPUTED], ids=["kept", "recomputed"])
+def test_a_fused_graph_agrees_with_the_plain_step(words):
+    module, [batch] = prepared(*words, "data.batch_size=2")
+    replayed = Replay(module.cuda().objective, module.net, CudaGraphs(module.device), fuse=True)
+    with torch.autocast("cuda", torch.bfloat16):
+        replayed(batch.to("cuda"), torch.zeros((), dtype=torch.long, device="cuda"))
+    assert replayed.way == "fused"
+
+
+@pytest.mark.gpu
 @pytest.mark.parametrize("is_rehearsed", [True, False])
 def test_a_gpu_goes_on_after_a_step_that_cannot_be_captured(is_rehearsed, monkeypatch):
     module, [batch] = prepared(*SMALL)
     module.cuda().loss.terms["own"], module.loss.weights["own"] = reads_a_number, 1.0
     if not is_rehearsed:
-        monkeypatch.setattr(CudaGraphs, "rehearse", lambda *_: None)
+        monkeypatch.setattr(torch.cuda, "set_sync_debug_mode", lambda _: None)
     replayed = Replay(module.objective, module.net, CudaGraphs(module.device), fuse=False)
     assert_as_plain(module, replayed, batch.to("cuda"), atol=1e-3, rtol=1e-2)
     assert replayed.way == "plain" and torch.cuda.current_stream() == torch.cuda.default_stream()

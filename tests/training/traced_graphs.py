@@ -18,6 +18,11 @@ class Tape(TorchDispatchMode):
         super().__init__()
         self.calls = []
 
+    @classmethod
+    def ignore_compile_internals(cls):
+        """Else nothing is compiled inside this mode."""
+        return True
+
     def __torch_dispatch__(self, operator, types, args=(), kwargs=None):
         by_numbers = operator is torch.ops.aten.index.Tensor and not any(map(is_mask, args[1]))
         if ASKING.intersection(operator.tags) and not by_numbers:
@@ -51,7 +56,7 @@ class TracedGraphs:
         self.num_captures = 0
 
     def rehearse(self, function, inputs):
-        pass
+        function(inputs)
 
     def capture(self, function, inputs):
         self.num_captures += 1

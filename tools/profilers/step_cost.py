@@ -28,7 +28,6 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command
-from retracker.data.datamodule import DataModule
 from retracker.devices import choose_precision, time_when_done, training_gpus
 from retracker.graphs import CudaGraphs
 from retracker.host import MEGABYTE
@@ -77,8 +76,7 @@ def measure(cfg: DictConfig, repeats: int, clock: Probe, cotracker: Path | None 
     """The costs of a training step: medians over ``repeats``; for making a batch, the mean."""
     set_up_process(cfg)
     step, data = TrainingStep(cfg), build_data(cfg)
-    if isinstance(data, DataModule):
-        data.collate_for(step.device)
+    data.prepare_for(step.device)
     size, on_gpu, started = data.batch_size, step.device.type == "cuda", clock()
     batches = [
         data.collate([data.stream[size * i + j] for j in range(size)]) for i in range(WARM_UP + repeats)
