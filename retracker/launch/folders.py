@@ -79,6 +79,17 @@ def claim(folder: Path, patience_s: float = 0.0) -> Iterator[None]:
                 (folder / LOCK).unlink()
 
 
+def is_claimed(folder: Path) -> bool:
+    """Whether a run is going on in a folder. One that was killed has left its file, but no lock on it."""
+    if not (folder / LOCK).exists():
+        return False
+    try:
+        with FileLock(folder / LOCK, fallback_to_soft=False).acquire(timeout=0):
+            return False
+    except OSError as error:  # also where there are no locks
+        return isinstance(error, Timeout)
+
+
 def new_folder(proposed: Path) -> Path:
     """Create ``proposed``, or else that name with a number. Even without locks, only one process can."""
     proposed.parent.mkdir(parents=True, exist_ok=True)

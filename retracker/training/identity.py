@@ -19,6 +19,7 @@ from omegaconf import DictConfig, OmegaConf
 from retracker.checkpoint.files import newest_valid, steps_of
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.configuration import quoted, to_dict
+from retracker.launch.folders import is_claimed
 from retracker.media.files import entries, exists, write_text
 from retracker.overrides import is_within
 from retracker.targets import with_current_targets
@@ -43,25 +44,26 @@ FOLDERS = ("data_root", "paths.output_dir", "paths.cache_dir")  # they may move,
 def run_to_resume(cfg: DictConfig) -> Path | None:
     """The directory of the newest run with this command's settings, beside the one that a new run would get.
 
+    A run without a checkpoint counts while it is going on, so that its command is not started twice.
     Raises ValueError if that run has only damaged checkpoints: another one is not what was meant.
     """
     config = to_dict(cfg)
     with read_errors_explained():
         folders = [folder for folder in entries(Path(cfg.paths.output_dir).parent) if folder.is_dir()]
         runs = [EarlierRun(folder, config) for folder in folders]
-        runs = [run for run in runs if run.has_checkpoints and run.config]
+        runs = [run for run in runs if run.config and (run.has_checkpoints or is_claimed(run.folder))]
         if not runs:
             return None
         nearest = min(runs, key=lambda run: run.distance)
         if nearest.changed:
+            how = f"; to continue that one, add paths.output_dir={quoted(nearest.folder)}"
             log.warning(
-                "resume=auto: no run has these settings, so a new one begins; the nearest differs in %s, and "
-                "paths.output_dir=%s names it",
+                "resume=auto: no run has these settings, so a new one begins; the nearest differs in %s%s",
                 enumerate_names(nearest.changed),
-                quoted(nearest.folder),
+                "" if "seed" in nearest.changed else how,  # a run keeps its seed
             )
             return None
-        if newest_valid(nearest.folder / "checkpoints") is None:
+        if nearest.has_checkpoints and newest_valid(nearest.folder / "checkpoints") is None:
             raise ValueError(
                 f"resume=auto: no checkpoint of {nearest.folder}, the run of this command, can be loaded; to "
                 f"resume from another one use resume=<path>, else resume=null, or move {nearest.folder} away"

@@ -15,8 +15,9 @@ from training_runs import NO_VALIDATION, SMALL, hooks, run
 
 from retracker.configuration import compose_config
 from retracker.launch import DATE, MAY_SEARCH
-from retracker.launch.folders import claim, own_folder
+from retracker.launch.folders import LOCK, claim, own_folder
 from retracker.train import main
+from retracker.training.identity import run_to_resume, store_config
 
 TORCHRUN = {"TORCHELASTIC_RUN_ID": "mine", "RANK": "0", "WORLD_SIZE": "2"}
 TORCHRUN |= {"LOCAL_WORLD_SIZE": "2", "GROUP_WORLD_SIZE": "1"}
@@ -157,3 +158,13 @@ def test_resume_auto_does_not_enter_a_run_that_is_being_trained(tmp_path, capsys
 
 def test_a_mistake_leaves_no_folder(tmp_path):
     assert main([*SMALL, "name=trial", "resume=3"]) == 2 and not list(tmp_path.glob("trial/*"))
+
+
+def test_a_run_without_a_checkpoint_is_found_only_while_it_is_going_on():
+    cfg = compose_config("train", [*SMALL, "resume=auto"])
+    folder = Path(cfg.paths.output_dir).with_name("earlier")
+    with claim(folder):
+        store_config(cfg, folder, is_fresh=True)
+        assert run_to_resume(cfg) == folder
+    (folder / LOCK).touch()  # as SIGKILL leaves it
+    assert run_to_resume(cfg) is None

@@ -91,7 +91,9 @@ def test_a_command_continues_only_a_run_with_its_settings(runs, words, expected,
 def test_a_changed_command_is_told_the_nearest_run(leave_runs, caplog):
     leave_runs([], ["seed=1"])
     assert found_by(f"{LR}=0.1") is None
-    assert re.search(f"differs in {LR}, and paths.output_dir=.*trial.0", caplog.text)
+    assert re.search(f"differs in {LR}; to continue that one, add paths.output_dir=.*trial.0", caplog.text)
+    caplog.clear()
+    assert found_by("seed=2") is None and "differs in" in caplog.text and "to continue" not in caplog.text
 
 
 def test_a_later_brief_trial_is_not_taken_for_the_run(leave_runs):
