@@ -3,8 +3,10 @@
 import json
 
 import pytest
+import torch
 from profilers.step_cost import main
 from small_net import SMALL_MODEL
+from traced_graphs import TracedGraphs, as_on_a_gpu
 
 SMALL = (
     *("+experiment=tracking", "trainer=cpu", "data.batch_size=1", "data.train.synthetic.size=64"),
@@ -49,3 +51,17 @@ def test_a_wrong_file_is_one_line_and_exit_code_2(tmp_path, capsys):
     (tmp_path / "other.json").write_text("{}")
     assert main(["--against", str(tmp_path / "other.json"), *SMALL]) == 2
     assert "benchmark --train --json" in capsys.readouterr().err
+
+
+def test_a_gpu_times_each_way_to_take_a_whole_step(tmp_path, monkeypatch):
+    monkeypatch.setattr("profilers.step_cost.CudaGraphs", TracedGraphs)
+    monkeypatch.setattr(torch, "compile", lambda function, **_: function)
+    with as_on_a_gpu():
+        assert main(["--repeats", "1", "--json", str(tmp_path / "ways.json"), *SMALL]) == 0
+    rates = json.loads((tmp_path / "ways.json").read_text())["rates"]
+    assert all(rates[f"clips per second, {way}"] > 0 for way in ("plain", "replayed", "fused"))
+
+
+def test_a_folder_without_cotracker_is_named(tmp_path, capsys):
+    assert main(["--repeats", "1", "--cotracker", str(tmp_path), *SMALL]) == 2
+    assert "expected a copy of facebookresearch/co-tracker" in capsys.readouterr().err
