@@ -19,7 +19,7 @@ BOXES = {
     "basics": "types ranges defaults devices graphs host heartbeat progress options sample targets geometry",
     "files": "media",
     "results": "results visualize",
-    "network": "models stages legacy",
+    "network": "models stages",
     "tracker": "tracking matching cpu checkpoint weights export",
     "data": "data",
     "training": "configuration overrides losses metrics training benchmarks labelling launch finishing shell",

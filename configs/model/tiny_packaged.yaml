@@ -46,7 +46,7 @@ spotter: # likewise; `retracker weights spotter`
   _target_: retracker.stages.small_objects.spotter.Spotter
   dim: 16
 lookout: # likewise; `retracker weights lookout`
-  _target_: retracker.legacy.lookout.net.Lookout
+  _target_: retracker.stages.lookout.net.Lookout
   dim: 48
 gate: # likewise; +experiment=gate fits it to the features
   _target_: retracker.stages.redetection.gate.Gate

@@ -20,7 +20,7 @@ from retracker.stages.visibility.settings import VisibilityConfig
 from retracker.targets import current_target
 
 MODELS = "retracker.models."  # a checkpoint may name anything that is defined there,
-STAGES = ("retracker.stages.", "retracker.legacy.")  # and the classes of nets there
+STAGES = "retracker.stages."  # and the classes of nets there
 BACKBONES = f"{MODELS}backbones."
 STOCK_BACKBONES = tuple(f"{BACKBONES}{module}." for module in ("cnn", "dino", "dino_join", "xfeat"))
 STOCK_NETWORKS = (*STOCK_CNNS, *HUB_IDS, "vit_small_patch16_dinov3")  # by timm's names
@@ -63,8 +63,8 @@ def build_backbone(config: Mapping) -> Backbone:
 def is_stock(config: Mapping) -> bool:
     """Whether a configuration names only classes and networks that ReTracker offers, and its tests cover."""
     for part in parts_in(config):
-        target = str(part["_target_"])
-        homes = STOCK_BACKBONES if target.startswith(BACKBONES) else (MODELS, *STAGES)
+        target = current_target(str(part["_target_"]))
+        homes = STOCK_BACKBONES if target.startswith(BACKBONES) else (MODELS, STAGES)
         if not target.startswith(homes) or part.get("model_name") not in (None, *STOCK_NETWORKS):
             return False
     return True
@@ -100,16 +100,17 @@ def fitted(config: Mapping) -> dict:
 
 def find_target(target: object, where: str) -> Callable[..., object]:
     """The class or function that a ``_target_`` names; raises ValueError unless it is ours or declared."""
-    if not (isinstance(target, str) and target.startswith((MODELS, *STAGES))):
+    path = current_target(str(target))
+    if not path.startswith((MODELS, STAGES)):
         return load_declared(str(target), where)
-    module_name, _, name = current_target(target).rpartition(".")
+    module_name, _, name = path.rpartition(".")
     try:
         factory = getattr(importlib.import_module(module_name), name, None)
     except ModuleNotFoundError as error:
         raise ValueError(f"{where}: there is no {target!r} (no module {error.name!r})") from error
     # Names that one of our modules merely imports (torch, os) are foreign, too.
     is_net = isinstance(factory, type) and issubclass(factory, nn.Module)
-    homes = (MODELS, *STAGES) if is_net else (MODELS,)
+    homes = (MODELS, STAGES) if is_net else (MODELS,)
     if not callable(factory) or not getattr(factory, "__module__", "").startswith(homes):
         raise ValueError(f"{where}: there is no class {name!r} in {module_name}")
     return factory

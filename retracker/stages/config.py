@@ -15,9 +15,9 @@ from difflib import get_close_matches
 from math import inf
 from typing import Any, get_args
 
-from retracker.legacy.settings import DotConfig
 from retracker.models.settings import RedetectionConfig
 from retracker.stages.dino.settings import DinoConfig
+from retracker.stages.dots.settings import DotConfig
 from retracker.stages.motion.settings import FlowConfig, MotionConfig
 from retracker.stages.patches.settings import AlignmentConfig, PatchConfig
 from retracker.stages.redetection.settings import ReturnConfig

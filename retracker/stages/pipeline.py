@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import torch
 
-from retracker.legacy import dots
 from retracker.stages.config import TrackingConfig
+from retracker.stages.dots import step as dots
 from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.motion import step as motion
 from retracker.stages.patches import step as patches

@@ -6,7 +6,7 @@ import torch
 from jaxtyping import Float, Int
 from torch import Tensor
 
-from retracker.legacy.state import Dots
+from retracker.stages.dots.state import Dots
 from retracker.stages.motion.state import MotionLayers
 from retracker.stages.patches.state import PatchState
 from retracker.stages.redetection.state import Returns

@@ -8,7 +8,6 @@ from typing import Any
 
 from torch import nn
 
-from retracker.legacy.lookout.net import Lookout
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory
@@ -16,6 +15,7 @@ from retracker.models.network import COMPILED, Choice, Network
 from retracker.models.refiner import Refiner
 from retracker.models.settings import RedetectionConfig
 from retracker.stages.config import NEEDS, TrackingConfig
+from retracker.stages.lookout.net import Lookout
 from retracker.stages.redetection.gate import Gate
 from retracker.stages.small_objects.spotter import Spotter
 from retracker.stages.turning.steerer import Steerer

@@ -162,13 +162,13 @@ def test_weights_of_version_11_are_saved_again_with_the_present_paths_of_their_c
         "models.network.Choice",
         "stages.verifier.net.Verifier",
         "stages.turning.steerer.Steerer",
-        "legacy.lookout.net.Lookout",
+        "stages.lookout.net.Lookout",
     ]
     torch.testing.assert_close(saved.state_dict(), tiny.state_dict(), atol=0, rtol=0)
 
 
 @pytest.mark.parametrize(
-    "target", ["legacy.settings.DotConfig", "stages.config.flatten", "stages.config.TrackingConfig"]
+    "target", ["stages.dots.settings.DotConfig", "stages.config.flatten", "stages.config.TrackingConfig"]
 )
 def test_of_stages_a_file_can_name_only_nets(tiny, target):
     with pytest.raises(ValueError, match="there is no class"):

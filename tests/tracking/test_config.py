@@ -49,9 +49,7 @@ def test_a_mistake_is_named(changes, message):
 @pytest.mark.parametrize("name", SETTINGS)
 def test_every_setting_has_a_reader(name):
     package = Path(retracker.__file__).parent
-    files = [
-        path for room in ("stages", "legacy", "tracking", "models") for path in (package / room).rglob("*.py")
-    ]
+    files = [path for room in ("stages", "tracking", "models") for path in (package / room).rglob("*.py")]
     code = "".join(path.read_text() for path in files if path.name not in ("config.py", "settings.py"))
     assert re.search(rf"\.{name.split('.')[1]}\b", code)
 

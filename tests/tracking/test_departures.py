@@ -7,8 +7,8 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.legacy.lookout import step as departures
-from retracker.legacy.lookout.net import RADII
+from retracker.stages.lookout import step as departures
+from retracker.stages.lookout.net import RADII
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.tracking.snapshot import with_checksum
 from retracker.training.weight_files import with_part

@@ -7,8 +7,8 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.legacy import dots
-from retracker.legacy.settings import DotConfig
+from retracker.stages.dots import step as dots
+from retracker.stages.dots.settings import DotConfig
 from retracker.stages.frame import Births
 from retracker.tracking.snapshot import with_checksum
 from retracker.types import Tracks

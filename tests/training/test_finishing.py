@@ -79,7 +79,7 @@ def test_the_tracker_has_the_averaged_network(whole):
     assert_same(of_network(tracker_of(whole).state_dict()), of_network(load(saved(whole)).state_dict()))
 
 
-def test_the_tracker_has_the_settings_of_tiny_without_its_legacy_stages(whole):
+def test_the_tracker_has_the_settings_of_tiny_without_dots_and_lookout(whole):
     net = tracker_of(whole)
     own = {"visibility.threshold": net.visible_threshold, "dots.enabled": False}
     own["verifier.enabled"] = False  # one clip cannot show that it gains

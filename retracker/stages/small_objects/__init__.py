@@ -13,6 +13,6 @@ on nearly all sides. When a spot's place changes and the background around does 
     state.py     what is remembered of each spot
     settings.py  the thresholds, which configurations call ``spots``
 
-``origin`` and ``is_vacated`` belong to the lookout (``legacy/lookout``), which new models do not have.
+``origin`` and ``is_vacated`` belong to the lookout (``stages/lookout``), which new models do not have.
 Positions are pixels of the colour image, which may be larger than the working size.
 """

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from retracker.legacy.settings import LookoutConfig
 from retracker.ranges import NCC, Amount, Count, Probability
+from retracker.stages.lookout.settings import LookoutConfig
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.legacy.state import Origins
+from retracker.stages.lookout.state import Origins
 from retracker.stages.small_objects.windows import SpotLooks
 from retracker.types import TensorStruct
 

@@ -7,8 +7,8 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.geometry.coords import scale_factors
-from retracker.legacy.lookout import step as lookout
 from retracker.stages.frame import Births, EncodedFrame
+from retracker.stages.lookout import step as lookout
 from retracker.stages.patches.alignment import PatchAlignment
 from retracker.stages.selection import Selection, select
 from retracker.stages.small_objects import windows

@@ -16,9 +16,9 @@ from torch import Tensor
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.departed import CENTRE, Departure, places, stage
 from retracker.devices import net_device
-from retracker.legacy.lookout.net import Lookout
-from retracker.legacy.lookout.step import is_suspect, read_rays
 from retracker.progress import with_progress
+from retracker.stages.lookout.net import Lookout
+from retracker.stages.lookout.step import is_suspect, read_rays
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.tracker import ReTracker
 from retracker.training.parts.fitting import HELD_OUT_SHARE, Fitting, images_of
@@ -26,7 +26,7 @@ from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import reconfigured, with_part
 from retracker.types import TensorStruct
 
-NEW_LOOKOUT = {"_target_": "retracker.legacy.lookout.net.Lookout", "dim": 48}
+NEW_LOOKOUT = {"_target_": "retracker.stages.lookout.net.Lookout", "dim": 48}
 PLACES_AT_ONCE = 450  # of one frame
 THING_WEIGHT = 4.0  # of the loss on the thing's outline, most of whose samples are easy
 GAIN_DEVIATION = 0.25  # of the logarithm of the light

@@ -13,9 +13,9 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.geometry.coords import constant, patch_offsets
-from retracker.legacy.settings import DotConfig
-from retracker.legacy.state import Dots
 from retracker.stages import ops
+from retracker.stages.dots.settings import DotConfig
+from retracker.stages.dots.state import Dots
 from retracker.stages.frame import Births, GreyLevel
 from retracker.stages.selection import Selection, select
 from retracker.types import TensorStruct, Tracks, where

@@ -13,9 +13,9 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.geometry.coords import constant, vector
-from retracker.legacy.lookout.net import NUM_INNER, RADII, Lookout, Rays, inner_colour
-from retracker.legacy.state import Origins
 from retracker.models.ops import probability
+from retracker.stages.lookout.net import NUM_INNER, RADII, Lookout, Rays, inner_colour
+from retracker.stages.lookout.state import Origins
 from retracker.stages.selection import Selection, select
 from retracker.stages.small_objects import windows
 from retracker.stages.small_objects.settings import SpotConfig

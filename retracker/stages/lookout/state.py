@@ -1,4 +1,4 @@
-"""What the lookout and dots remember of each point."""
+"""What the lookout remembers of each point."""
 
 from dataclasses import dataclass
 
@@ -15,14 +15,3 @@ class Origins(TensorStruct):
     rays: UInt8[Tensor, "*N R P 3"]  # the colours around it in the frame of the query
     xy: Float[Tensor, "*N 2"]  # it moves with the camera
     is_watched: Bool[Tensor, "*N"]  # False in slots that have had no query
-
-
-@dataclass(frozen=True, kw_only=True)
-class Dots(TensorStruct):
-    """Each point as a dot, in pixels of the finest grey level."""
-
-    contrast: Float[Tensor, " N"]  # at its query, in grey levels: negative if it is dark, 0 if it is no dot
-    offset: Float[Tensor, "N 2"]  # from its centre to the point
-    xy: Float[Tensor, "N 2"]  # its centre
-    velocity: Float[Tensor, "N 2"]
-    held: Bool[Tensor, " N"]  # whether it was found there
