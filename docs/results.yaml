@@ -47,7 +47,7 @@ returns:
     the command of davis on the ten videos, with gap=GAP tracking.cuts.enabled=false, and for the columns without the stage
     with tracking.returns.enabled=false; one run each
   machine: one core of an AMD EPYC
-  columns: [right / wrong, "`tiny`", without re-detection, "`dino`", without re-detection]
+  columns: [right / wrong, "`tiny`", without `returns`, "`dino`", without `returns`]
   rows:
     - [covered, 47.1 / 0.7, 37.9 / 0.8, 50.7 / 1.5, 44.1 / 1.5]
     - [shifted, 32.1 / 3.9, 0.0 / 5.2, 37.9 / 5.6, 8.2 / 4.9]

@@ -85,6 +85,7 @@ MOVED_TARGETS: Mapping[str, str] = MappingProxyType(
         "models.tracker.Choice": "models.network.Choice",
         "models.tracker.ReTracker": "stages.tracker.ReTracker",
         "models.verifier.Verifier": "stages.verifier.net.Verifier",
+        "stages.redetection.gate.Gate": "stages.returns.gate.Gate",
         "training.guard.NonFiniteGuard": "training.module.NonFiniteGuard",
         "training.held_out.HeldOutLabels": "training.validation.HeldOutLabels",
         "training.match_pictures.MatchPictures": "training.image_logging.MatchPictures",

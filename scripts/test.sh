@@ -16,7 +16,7 @@ quick=(
     tests/detection/test_learning.py::test_it_finds_both_animals_and_keeps_them_apart
     tests/detection/test_learning.py::test_a_saved_detector_finds_the_same
     tests/detection/test_learning.py::test_the_command_learns_and_reports
-    tests/tracking/test_{keyframes,pipeline,redetection,packaged_tracks,driver,journal,way_back}.py
+    tests/tracking/test_{keyframes,pipeline,returns,packaged_tracks,driver,journal,way_back}.py
     tests/demo/test_demo_{review,server}.py
     tests/commands/test_track_command.py
     tests/media/test_label_{properties,files,meanings}.py

@@ -31,7 +31,7 @@ BASELINE = "all stages on"
 # The overrides of retracker.eval for each row. A stage that needs a disabled one is off, too.
 VARIANTS = {
     BASELINE: [],
-    "no re-detection": ["tracking.returns.enabled=false"],
+    "no search for returns": ["tracking.returns.enabled=false"],
     "no search near the last place": ["tracking.redetection.enabled=false"],
     "no turning": ["tracking.turning.enabled=false"],
     "no spots (nor lookout)": ["tracking.spots.enabled=false"],

@@ -49,5 +49,5 @@ lookout: # likewise; `retracker weights lookout`
   _target_: retracker.stages.lookout.net.Lookout
   dim: 48
 gate: # likewise; +experiment=gate fits it to the features
-  _target_: retracker.stages.redetection.gate.Gate
+  _target_: retracker.stages.returns.gate.Gate
   dim: 48

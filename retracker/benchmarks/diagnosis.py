@@ -46,7 +46,7 @@ PANEL_PX = 360  # high, at least
 SURROUNDINGS = 0.2  # of the frame's sides, shown beyond the errors
 POINT_COLOURS = DISTINCT[1:9]  # not the first, which is red like the lines of the errors
 COARSE, START = ("coarse", "coarse match"), ("start", "start of refinement")  # field of ``Stages``, and title
-REFINED, REDETECTED = ("refined", "refined"), ("redetected", "after patches and re-detection")
+REFINED, REDETECTED = ("refined", "refined"), ("redetected", "after patches and returns")
 SHOWN_STAGES = MappingProxyType(
     {
         Cause.COARSE_WRONG: (COARSE, START),

@@ -9,7 +9,7 @@ from retracker.ranges import Amount, Probability, Scale
 class RedetectionConfig:
     """The network's search near a lost point's last place (``Choice``). ``returns`` searches everywhere."""
 
-    enabled: bool = True  # only networks with ``choice.redetect`` have this stage
+    enabled: bool = True  # only networks with ``choice.redetect`` search so
     # Probability of being visible below which a point is lost, and its previous position is a poor start.
     lost_probability: Probability = 0.3
     # Cells: scale of the prior around the previous position. Of two similar places the nearer one wins.

@@ -20,7 +20,7 @@ from retracker.stages.dino.settings import DinoConfig
 from retracker.stages.dots.settings import DotConfig
 from retracker.stages.motion.settings import FlowConfig, MotionConfig
 from retracker.stages.patches.settings import AlignmentConfig, PatchConfig
-from retracker.stages.redetection.settings import ReturnConfig
+from retracker.stages.returns.settings import ReturnConfig
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.turning.settings import TurningConfig
 from retracker.stages.verifier.settings import VerifierConfig

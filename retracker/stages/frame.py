@@ -22,7 +22,7 @@ class EncodedFrame:
     features: FeaturePyramid
     grey_levels: tuple[GreyLevel, ...]  # from the working size up; none if patches are switched off
     flow_image: UInt8[Tensor, "h w"] | None  # grey, at the working size, if motion layers need optical flow
-    tokens: FeatureLevel | None = None  # DINOv2's own, of unit length, if re-detection goes by them
+    tokens: FeatureLevel | None = None  # DINOv2's own, of unit length, if ``returns`` goes by them
     flow: GridFlow | None = None  # since the previous frame; None in the first, and until it is computed
     colours: Colours | None = None  # the frame at the finest size, if spots are followed
     previous_colours: Colours | None = None  # the same of the previous frame, once this one is tracked

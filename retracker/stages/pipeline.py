@@ -17,7 +17,7 @@ from retracker.stages.motion import step as motion
 from retracker.stages.patches import step as patches
 from retracker.stages.patches.state import PatchState
 from retracker.stages.positions import Stages
-from retracker.stages.redetection import step as redetection
+from retracker.stages.returns import step as returns
 from retracker.stages.small_objects import step as small_objects
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
@@ -44,9 +44,9 @@ def step(
     # 2. Network, and 3. patches.
     first = locate(net, frame, search, state.patches, births, config)
 
-    # 4. Re-detection: lost points start again from their best match anywhere, and a gate decides.
-    returns = redetection.admit(net, frame, state.returns, births, config)
-    chosen, outcome = redetection.search_lost(net, frame, state, returns, first, config)
+    # 4. Returns: lost points start again from their best match anywhere, and a gate decides.
+    known = returns.admit(net, frame, state.returns, births, config)
+    chosen, outcome = returns.search_lost(net, frame, state, known, first, config)
     tell(on_stages, first, chosen)
     prediction, network, aligned, templates = chosen
     is_new = births.born if outcome is None else births.born | outcome.is_back  # its past says nothing
@@ -78,12 +78,12 @@ def step(
     # 9. Visibility: what is reported, and why a point is hidden.
     tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
     is_seen = visibility.is_seen(tracks, prediction, aligned, verdict, births.born, config, sighting)
-    tracks, returns = redetection.report(tracks, is_seen, returns, outcome, frame.net_size)
+    tracks, known = returns.report(tracks, is_seen, known, outcome, frame.net_size)
 
     # 10. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
     tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)
     state = GroupState(network=turned, patches=templates, layers=layers, verifier=history, turns=turns)
-    return tracks, replace(state, spots=small, dots=markers, returns=returns)
+    return tracks, replace(state, spots=small, dots=markers, returns=known)
 
 
 def locate(
@@ -93,7 +93,7 @@ def locate(
     templates: PatchState | None,
     births: Births,
     config: TrackingConfig,
-) -> redetection.Hypothesis:
+) -> returns.Hypothesis:
     """Where network and patches find the points, starting from where the ``search`` expects them."""
     # Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
     any_born = len(births.slots) > 0
@@ -104,15 +104,15 @@ def locate(
     # Patches: align the grey values around each query; where they fit, tracking goes on from there.
     templates = patches.admit(templates, frame.grey_levels, births, config.patches)
     aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
-    return redetection.Hypothesis(prediction, network, aligned, templates)
+    return returns.Hypothesis(prediction, network, aligned, templates)
 
 
 def tell(
     on_stages: Callable[[Stages], object] | None,
-    first: redetection.Hypothesis,
-    chosen: redetection.Hypothesis,
+    first: returns.Hypothesis,
+    chosen: returns.Hypothesis,
 ) -> None:
-    """Give a hook the positions that the stages have returned before re-detection, and after it."""
+    """Give a hook the positions of the stages before the search for returns, and after it."""
     if on_stages is None:
         return
     prediction = first.prediction

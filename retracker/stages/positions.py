@@ -17,7 +17,7 @@ class Stages(TensorStruct):
     start: Float[Tensor, "*T N 2"]  # chosen for refinement: a match, or where the point was expected
     refined: Float[Tensor, "*T N 2"]  # the network's answer
     aligned: Float[Tensor, "*T N 2"]  # after patch alignment
-    redetected: Float[Tensor, "*T N 2"]  # after re-detection: ``aligned``, unless a second start was accepted
+    redetected: Float[Tensor, "*T N 2"]  # ``aligned``, unless ``returns`` has accepted a second start
     cell_size: Float[Tensor, "*T N 2"]  # width and height of the coarse matcher's cells
 
     @staticmethod

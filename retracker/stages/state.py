@@ -9,7 +9,7 @@ from torch import Tensor
 from retracker.stages.dots.state import Dots
 from retracker.stages.motion.state import MotionLayers
 from retracker.stages.patches.state import PatchState
-from retracker.stages.redetection.state import Returns
+from retracker.stages.returns.state import Returns
 from retracker.stages.small_objects.state import Spots
 from retracker.stages.turning.state import Turns
 from retracker.types import TensorStruct, TrackState

@@ -16,7 +16,7 @@ from retracker.models.refiner import Refiner
 from retracker.models.settings import RedetectionConfig
 from retracker.stages.config import NEEDS, TrackingConfig
 from retracker.stages.lookout.net import Lookout
-from retracker.stages.redetection.gate import Gate
+from retracker.stages.returns.gate import Gate
 from retracker.stages.small_objects.spotter import Spotter
 from retracker.stages.turning.steerer import Steerer
 from retracker.stages.verifier.net import Verifier

@@ -92,7 +92,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     """Track points through a video.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. Behind a hard cut, points
-    are hidden until they are confidently re-detected. The result's ``reason`` says why a point is hidden.
+    are hidden until they are confidently found again. The result's ``reason`` says why a point is hidden.
 
     Args:
         model: The network, as ``load`` returns it.

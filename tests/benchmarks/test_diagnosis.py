@@ -136,7 +136,7 @@ def test_every_scored_position_has_its_stages_and_no_track_changes(name, gap, ro
 
     scored = benchmark.scored_positions(item)
     assert scored.any() and all(xy[scored].isfinite().all() for xy in answer.stages.tensors())
-    # This net has no stage after re-detection that moves a point.
+    # This net has no stage after ``returns`` that moves a point.
     torch.testing.assert_close(answer.stages.redetected[scored], answer.tracks[scored])
     right = benchmark.score(item, answer).get("right")
     share = float((causes_of(item, answer, scored)[scored] == Cause.RIGHT).double().mean())

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 from stand_in_gpu import GPU, StandInGpu
-from test_redetection import QUERIES, RETURN, share_found
+from test_returns import QUERIES, RETURN, share_found
 
 from retracker import Grid, OnlineTracker, load, match, track
 from retracker.matching.pair import EncodedPair, ImageEncoder

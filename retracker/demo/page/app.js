@@ -125,7 +125,7 @@ const tracking = new Tracking({
     if (progress.num_frames !== clip.num_frames) reopen();
     else if (progress.revision > work.revision) catchUp().catch(complain);
     if (progress.cuts.length && progress.condition !== "failed") {
-      toast(`Cut before frame ${progress.cuts.join(", ")}: after a cut, points are hidden until they are confidently re-detected`);
+      toast(`Cut before frame ${progress.cuts.join(", ")}: after a cut, points are hidden until they are confidently found again`);
     }
     render();
   },

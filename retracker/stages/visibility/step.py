@@ -127,7 +127,7 @@ def hide_behind_cuts(
 def visible_across_cuts(
     found: Tracks, births: Int[Tensor, " N"], cuts: Sequence[int], config: CutConfig = CutConfig()
 ) -> Bool[Tensor, "T N"]:
-    """Hide points in other shots than their query's until they are confidently re-detected.
+    """Hide points in other shots than their query's until they are confidently found again.
 
     Points that are tracked backward enter a shot at its end.
     """

@@ -54,7 +54,7 @@ from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts, and contradictions
 DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
-HIDDEN_AT_CUTS = "points are hidden until they are confidently re-detected"
+HIDDEN_AT_CUTS = "points are hidden until they are confidently found again"
 
 
 Result = TrackResult | SparseResult

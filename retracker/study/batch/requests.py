@@ -122,7 +122,7 @@ def run_facts(
 
 
 def without_gate(config: Any) -> Any:
-    """A network's configuration, or its settings, without what belongs to re-detection."""
+    """A network's configuration, or its settings, without what belongs to the stage ``returns``."""
     if not isinstance(config, dict):
         return config
     return {key: without_gate(part) for key, part in config.items() if key not in ("gate", "returns")}

@@ -1,4 +1,4 @@
-"""Train the gate of re-detection on the second starts of lost points, none of which is accepted meanwhile.
+"""Train the gate of ``returns`` on the second starts of lost points, none of which is accepted meanwhile.
 
 Real videos need no labels: a teacher tracks them unbroken, and ``gaps.py`` then breaks them. The run's
 rendered clips add what no teacher could label: look-alikes, and points behind things that move.
@@ -18,7 +18,7 @@ from retracker.devices import net_device
 from retracker.geometry.coords import rescale, scale_256
 from retracker.labelling.excerpts import ModelLabels
 from retracker.progress import with_progress
-from retracker.stages.redetection.gate import Attempt, Gate
+from retracker.stages.returns.gate import Attempt, Gate
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.encoding import tracking_size
 from retracker.tracking.online import OnlineTracker
@@ -28,7 +28,7 @@ from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import with_part
 from retracker.types import TensorStruct, VideoSample
 
-GATE = "retracker.stages.redetection.gate.Gate"
+GATE = "retracker.stages.returns.gate.Gate"
 RECORDING = {"returns.enabled": True, "returns.try_probability": 0.0, "returns.accept_probability": 1.0}
 HELD_OUT_EVERY = 8  # one clip in so many validates
 

@@ -49,7 +49,7 @@ class Recording(TensorStruct):
 def record(tracker: OnlineTracker, video: UInt8[Tensor, "T 3 H W"], queries: Queries) -> list[Recording]:
     """The track of each query, on the CPU.
 
-    The tracker must have no points, room for all in one group, and no re-detection, which refines twice.
+    The tracker must have no points, room for all in one group, and no ``returns``, which refines twice.
     """
     frames: list[Recording] = []
     births, points = queries.frame.sort(stable=True)  # the order in which they take the slots

@@ -1,7 +1,7 @@
-"""Re-detection: finding a lost point anywhere in the frame, however long it has been gone.
+"""Returns: finding a lost point anywhere in the frame, however long it has been gone.
 
 The coarse matcher learns from clips in which a point is never far away or long gone. After a gap its dustbin
-wins even where its best cell is right, so the network finds a lost point only near its last place.
+wins even where its best cell is right, so the network re-detects a point only near its last place.
 
     propose   ``search.py`` compares the point's query with all cells; there is no dustbin
     try       the network and the patch start once more, from the best place, for these points alone

@@ -1,4 +1,4 @@
-"""What re-detection remembers of each point."""
+"""What the search for returns remembers of each point."""
 
 from dataclasses import dataclass
 

@@ -18,9 +18,9 @@ from retracker.stages.frame import Births, EncodedFrame
 from retracker.stages.patches import step as patches
 from retracker.stages.patches.alignment import PatchAlignment
 from retracker.stages.patches.state import PatchState, PatchTracks
-from retracker.stages.redetection import gate, search
-from retracker.stages.redetection.settings import ReturnConfig
-from retracker.stages.redetection.state import Returns
+from retracker.stages.returns import gate, search
+from retracker.stages.returns.settings import ReturnConfig
+from retracker.stages.returns.state import Returns
 from retracker.stages.selection import SLOT_STEP, select
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker

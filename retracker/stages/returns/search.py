@@ -18,7 +18,7 @@ from retracker.geometry.coords import cell_centres, grid_of, sample, vector
 from retracker.media.resizing import Size
 from retracker.models import ops
 from retracker.stages.frame import EncodedFrame
-from retracker.stages.redetection.state import Descriptors
+from retracker.stages.returns.state import Descriptors
 from retracker.stages.turning.steerer import Steerer
 from retracker.types import CellGrid, FeatureLevel, TensorStruct
 

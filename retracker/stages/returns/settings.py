@@ -7,7 +7,7 @@ from retracker.ranges import Amount, Count, Probability
 
 @dataclass(frozen=True, kw_only=True)
 class ReturnConfig:
-    """Re-detection of lost points anywhere in the frame. Needs ``patches.enabled``."""
+    """The search for lost points anywhere in the frame. Needs ``patches.enabled``."""
 
     enabled: bool = True  # only weights with a gate have this stage
     # Confidence above which the first result stands, although its point was hidden in the last frame.

@@ -13,8 +13,8 @@ from torch import Tensor, nn
 from retracker.geometry.coords import inside
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.patches.alignment import PatchAlignment
-from retracker.stages.redetection.search import Proposal, cosines, describe
-from retracker.stages.redetection.state import Returns
+from retracker.stages.returns.search import Proposal, cosines, describe
+from retracker.stages.returns.state import Returns
 from retracker.types import FramePrediction, TensorStruct
 
 NUM_PROPOSAL_CUES = 29
