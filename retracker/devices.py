@@ -61,6 +61,11 @@ def net_device(net: nn.Module) -> torch.device:
     return next(net.parameters()).device
 
 
+def same_random_numbers(device: torch.device) -> AbstractContextManager:
+    """A block after which the host and a GPU draw the same random numbers again."""
+    return torch.random.fork_rng([device] if device.type == "cuda" else [])
+
+
 def time_when_done(device: torch.device, clock: Callable[[], float] = time.perf_counter) -> float:
     """The time in seconds, once a GPU has finished the work that it was given."""
     if device.type != "cpu":

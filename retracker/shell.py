@@ -19,16 +19,15 @@ from torch import nn
 
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
-from retracker.cpu.accelerate import outruns_gpu
-from retracker.devices import best_device, device_of
+from retracker.devices import device_of
 from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
 from retracker.progress import progress_bar as progress_bar
 from retracker.progress import share_bar as share_bar
 from retracker.progress import with_progress as with_progress
 from retracker.progress import write_line
+from retracker.stages.encoding import can_carry
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.encoding import can_carry
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
 FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost other work
@@ -171,18 +170,6 @@ def load_model(ckpt: str, device: str, dino_every: int | None = None) -> nn.Modu
             raise ValueError(f"--dino-every: {ckpt} has no DINOv2; leave the option out, or add --ckpt dino")
         model.tracking = model.tracking.override({"dino.every": dino_every})
     return model.to(target)
-
-
-def move_to_faster_device(model: nn.Module, args: Any, num_points: int) -> None:
-    """With ``--device auto``, leave a GPU unused for points that the CPU should track sooner."""
-    suits_gpu = args.compile or args.precision != "fp32" or args.image_size is not None
-    if args.device != "auto" or suits_gpu or (gpu := best_device()) == "cpu":
-        return
-    if outruns_gpu(check_tracker(model), num_points):
-        say(f"tracking on the CPU, which should be faster for so few points; --device {gpu} takes the GPU")
-        model.to("cpu")
-    else:
-        model.to(gpu)
 
 
 def find_device(device: str) -> torch.device:

@@ -5,7 +5,7 @@ F cached frames, P pixels of a patch. Coordinates: ``xy`` is in pixels of the im
 y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's centre is (0.5, 0.5).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from typing import Any
@@ -41,6 +41,11 @@ class TensorStruct:
 
         TensorStruct.map(self, collect)
         return found
+
+    def filled[S: TensorStruct](self: S, tensors: Iterable[Tensor]) -> S:
+        """This record with other tensors, which come in the order of ``tensors``."""
+        following = iter(tensors)
+        return TensorStruct.map(self, lambda _: next(following))
 
     def to[S: TensorStruct](self: S, device: torch.device | str) -> S:
         # Only CUDA orders an unfinished copy before all that reads it, and keeps its source alive.
@@ -80,12 +85,7 @@ def where[S: TensorStruct](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
 def chunk[S: TensorStruct](struct: S, number: int) -> list[S]:
     """Cut every tensor along its first axis into ``number`` equal parts: a record of each."""
     parts = [x.chunk(number) for x in struct.tensors()]
-
-    def part(index: int) -> S:
-        following = iter(parts)
-        return struct.map(lambda _: next(following)[index])
-
-    return [part(index) for index in range(number)]
+    return [struct.filled(each[index] for each in parts) for index in range(number)]
 
 
 def stack[S: TensorStruct](samples: Sequence[S]) -> S:

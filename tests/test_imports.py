@@ -16,11 +16,11 @@ PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
 # From the bottom up: a module imports from its own box and from those below it, never from those above.
 BOXES = {
-    "basics": "types ranges defaults devices graphs host heartbeat progress options sample targets geometry",
+    "basics": "types ranges defaults devices graphs host heartbeat memory progress options sample targets geometry",
     "files": "media",
     "results": "results visualize",
     "network": "models stages",
-    "tracker": "tracking matching cpu checkpoint weights export",
+    "tracker": "tracking backends matching cpu checkpoint weights export",
     "data": "data",
     "training": "configuration overrides losses metrics training benchmarks labelling launch finishing shell",
     "detector": "detection learning",

@@ -32,7 +32,7 @@ UNIX_NAMES = {
 ASKING = {"host.py", "data/datamodule.py", "launch/place.py"}
 # They read and write only ASCII: /proc, and JSON.
 ASCII_ONLY = {"launch/place.py", "launch/processes.py", "training/run_record.py"}
-ASCII_ONLY |= {"tracking/memory.py"}
+ASCII_ONLY |= {"memory.py"}
 
 
 @pytest.fixture(scope="module")

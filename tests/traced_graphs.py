@@ -1,17 +1,20 @@
 """A CPU's stand-in for CUDA graphs: it repeats the operators of one call in their memory, without Python."""
 
 from contextlib import contextmanager
+from threading import RLock
 from unittest.mock import patch
+from weakref import WeakKeyDictionary
 
 import pytest
 import torch
-from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 
-ASKING = {torch.Tag.data_dependent_output, torch.Tag.dynamic_output_shape}
+from retracker.backends.gpu import GpuBackend
+from retracker.geometry.coords import holding_constants
+from retracker.graphs import WithoutWaits
 
 
-class Tape(TorchDispatchMode):
+class Tape(WithoutWaits):
     """Notes the operators that compute something, and refuses those whose result the host would wait for."""
 
     def __init__(self):
@@ -24,10 +27,7 @@ class Tape(TorchDispatchMode):
         return True
 
     def __torch_dispatch__(self, operator, types, args=(), kwargs=None):
-        by_numbers = operator is torch.ops.aten.index.Tensor and not any(map(is_mask, args[1]))
-        if ASKING.intersection(operator.tags) and not by_numbers:
-            raise RuntimeError(f"{operator} waits for the device")
-        result = operator(*args, **(kwargs or {}))
+        result = super().__torch_dispatch__(operator, types, args, kwargs)
         if not (operator.is_view or torch.Tag.inplace_view in operator.tags):
             aliases = tree_map_only(torch.Tensor, torch.Tensor.detach, (args, kwargs or {}, result))
             self.calls.append((operator, *aliases))
@@ -42,10 +42,6 @@ class Tape(TorchDispatchMode):
                     old.untyped_storage().copy_(new.untyped_storage())
 
 
-def is_mask(index):
-    return index is not None and index.dtype == torch.bool
-
-
 def one_hot(indices, num_classes):
     """Only on a CPU does torch's own read the indices, to check them."""
     return (indices[..., None] == torch.arange(num_classes)).long()
@@ -54,13 +50,17 @@ def one_hot(indices, num_classes):
 class TracedGraphs:
     def __init__(self, _device=None):
         self.num_captures = 0
+        self.num_bytes = 0
+        self.turn = lambda lock=RLock(): lock  # noqa: B008
 
-    def rehearse(self, function, inputs):
+    def warm_up(self, function, inputs):
         function(inputs)
+
+    rehearse = warm_up
 
     def capture(self, function, inputs):
         self.num_captures += 1
-        with Tape() as tape, patch("torch.nn.functional.one_hot", one_hot):
+        with holding_constants(), Tape() as tape, patch("torch.nn.functional.one_hot", one_hot):
             outputs = function(inputs)
         return lambda: tape.replay() or outputs
 
@@ -75,4 +75,18 @@ def as_on_a_gpu():
         changes.setattr("retracker.train.uses_gpu", lambda _: True)
         changes.setattr("retracker.training.replaying.CudaGraphs", TracedGraphs)
         changes.setattr("retracker.training.module.can_read", lambda _: False)
+        yield
+
+
+@contextmanager
+def as_on_cuda(recorder=TracedGraphs):
+    """Tracking has the backend of NVIDIA's GPUs, with graphs and batches, but on the CPU's tensors."""
+    with pytest.MonkeyPatch.context() as changes:
+        changes.setattr("retracker.backends.choice.backend_for", GpuBackend)
+        changes.setattr("retracker.backends.gpu.recorder_for", recorder)
+        changes.setattr("retracker.backends.gpu._kept", WeakKeyDictionary())
+        changes.setattr(
+            "retracker.backends.batch.PATIENCE_S", 600
+        )  # the same batches, however busy the machine
+        changes.setattr("torch.nn.functional.one_hot", one_hot)
         yield

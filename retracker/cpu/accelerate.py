@@ -42,6 +42,7 @@ from retracker.models.attention import Attention
 from retracker.models.backbones.cnn import Smoothing
 from retracker.models.dispatch import Kernels, using
 from retracker.stages import ops as tracker
+from retracker.stages.selection import Exactly, selecting
 from retracker.stages.tracker import ReTracker
 
 # By exact type: a subclass may compute something else.
@@ -103,7 +104,6 @@ TRACKER_OPERATORS: Kernels = {
     tracker.colour_planes: pixels.colour_planes,
 }
 
-FEW_POINTS = 104  # one group, which a thread tracks while another encodes the next frame
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
 KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
 LARGE_LAYER = 500_000  # weights of a linear layer: a vision transformer has such
@@ -112,16 +112,7 @@ LARGE_LAYER = 500_000  # weights of a linear layer: a vision transformer has suc
 def can_accelerate(net: ReTracker) -> bool:
     """Whether the network asks for it and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
-    return on_cpu and not torch.is_autocast_enabled("cpu") and _has_backend(net)
-
-
-def outruns_gpu(net: ReTracker, num_points: int) -> bool:
-    """Whether this CPU should track so many points sooner than it could start a GPU's operators for them.
-
-    It is an estimate from their number; docs/install.md has the arithmetic.
-    """
-    is_small = num_points <= FEW_POINTS and not _any_large_layer(net)
-    return is_small and torch.get_num_threads() > 1 and _has_backend(net)
+    return on_cpu and not torch.is_autocast_enabled("cpu") and net.fast_cpu and has_avx2() and can_compile()
 
 
 def is_accelerated(net: ReTracker) -> bool:
@@ -167,21 +158,12 @@ def threads_to_encode(net: ReTracker) -> AbstractContextManager:
     return threads_for_kernels() if has_large_layers(net) else nullcontext()
 
 
-def rows_are_independent(net: ReTracker) -> bool:
-    """Whether a point's result is the same to the bit however many points are computed with it.
-
-    Torch's matrix products round differently for different sizes. One that a researcher writes into the
-    model is not noticed here; points then depend on their company by rounding.
-    """
-    return net.rows_are_independent
-
-
 @contextmanager
 def inference(net: ReTracker) -> Iterator[None]:
     """Without gradients, and with the kernels that this network may use; those of its own are in float32."""
     precision = torch.autocast("cpu", enabled=False) if is_accelerated(net) else nullcontext()
     kernels = vars(net)["kernels"] if is_accelerated(net) else _tracker_kernels()
-    with torch.inference_mode(), precision, using(kernels):
+    with torch.inference_mode(), precision, using(kernels), selecting(Exactly(net.rows_are_independent)):
         yield
 
 
@@ -210,10 +192,6 @@ def map_groups[Group, Result](
     with divided_threads(1, workers, 1) as submit:
         futures = [submit(run, group) for group in groups]
         return [future.result() for future in futures]
-
-
-def _has_backend(net: ReTracker) -> bool:
-    return net.fast_cpu and has_avx2() and can_compile()
 
 
 def _any_large_layer(net: ReTracker) -> bool:

@@ -100,16 +100,26 @@ def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[...,
 def own_threads(count: int, usual: int) -> Iterator[None]:
     """So many of torch's threads for this thread alone; all others keep the ``usual`` number."""
     try:
-        _this_thread.divided = True
-        torch.set_num_threads(count)
-        # The latest number is also that of threads to come, such as a server's: it stays what it was.
-        reset = Thread(target=torch.set_num_threads, args=(usual,))
-        reset.start()
-        reset.join()
+        _take_threads(count, usual)
         yield
     finally:
         _this_thread.divided = False
         torch.set_num_threads(usual)
+
+
+def single_threaded_pool(workers: int) -> ThreadPoolExecutor:
+    """A pool in whose workers torch starts no further threads."""
+    return ThreadPoolExecutor(workers, initializer=_take_threads, initargs=(1, torch.get_num_threads()))
+
+
+def _take_threads(count: int, usual: int) -> None:
+    _this_thread.divided = True
+    torch.get_num_threads()  # else the first computation in this thread would set the usual number
+    torch.set_num_threads(count)
+    # The latest number is also that of threads to come, such as a server's: it stays what it was.
+    reset = Thread(target=torch.set_num_threads, args=(usual,))
+    reset.start()
+    reset.join()
 
 
 def _submit(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:

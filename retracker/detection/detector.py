@@ -13,6 +13,7 @@ import torch
 from jaxtyping import Bool, Complex
 from torch import Tensor, nn
 
+from retracker.backends.cpu import keep_freed_memory
 from retracker.defaults import usual_defaults
 from retracker.detection.body import Body, Size, as_complex, as_xy
 from retracker.detection.conditions import Conditions, frames_to_measure, unfamiliar
@@ -51,7 +52,6 @@ from retracker.media.stills import Stills
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.encoding import keep_freed_memory
 from retracker.tracking.journal import Journal
 from retracker.tracking.queries import parse_queries
 from retracker.tracking.reading import Clip, Excerpt

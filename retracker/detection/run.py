@@ -18,6 +18,7 @@ from hydra.utils import instantiate
 from omegaconf import DictConfig
 from torch import nn
 
+from retracker.backends.cpu import keep_freed_memory
 from retracker.checkpoint import build_net, fill, load, load_backbone_weights, read_weights
 from retracker.checkpoint.files import steps_of
 from retracker.configuration import to_dict
@@ -46,7 +47,6 @@ from retracker.launch.trainer import build_trainer
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.results.tracked_frames import Progress, silently
-from retracker.tracking.encoding import keep_freed_memory
 from retracker.training.callbacks import Checkpoints, Preempted
 from retracker.training.parts.trainer import fit_interruptibly
 from retracker.training.resume import checkpoint_to_resume

@@ -1,6 +1,8 @@
 """Pixel coordinates, and reading feature maps at them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import lru_cache, wraps
 from math import ceil, sqrt
 from typing import Any, cast
@@ -12,6 +14,8 @@ from torch import Tensor
 
 from retracker.types import CellGrid, FeatureLevel
 
+_held: ContextVar[list[Any] | None] = ContextVar("held", default=None)
+
 
 def constant[Make: Callable](make: Make) -> Make:
     """Keep the tensors that a function makes of sizes and a device: each frame would make hundreds anew.
@@ -22,9 +26,26 @@ def constant[Make: Callable](make: Make) -> Make:
 
     @wraps(make)
     def get(*sizes: Any, **named: Any) -> Any:
-        return (make if is_traced() else kept)(*sizes, **named)
+        if torch.compiler.is_compiling() or (held := _held.get()) is None:
+            return (make if is_traced() else kept)(*sizes, **named)
+        held.append(kept(*sizes, **named))
+        return held[-1]
 
     return cast(Make, get)
+
+
+@contextmanager
+def holding_constants() -> Iterator[list[Any]]:
+    """Collect the constants that a block uses: a graph of it reads their memory after the cache has let go.
+
+    They are the kept ones also in a trace, so the block must have run before, without one.
+    """
+    held: list[Any] = []
+    token = _held.set(held)
+    try:
+        yield held
+    finally:
+        _held.reset(token)
 
 
 def is_traced() -> bool:

@@ -12,6 +12,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Float64, Int, UInt8
 from torch import Tensor, nn
 
+from retracker.backends.slots import GROUP_SIZE, common_group_size, gpu_group_size, slots_to_compute
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, threads_to_encode
 from retracker.geometry.coords import inside, rescale
 from retracker.geometry.homography import for_indices, jacobian, transform
@@ -22,7 +23,6 @@ from retracker.media.resizing import SHORTEST_PX, Size, resize, working_size, zo
 from retracker.media.sources import FrameArray
 from retracker.models.network import above_threshold
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.groups import GROUP_SIZE, common_group_size, gpu_group_size, slots_to_compute
 from retracker.tracking.queries import grid_points
 from retracker.types import FeaturePyramid, TensorStruct
 

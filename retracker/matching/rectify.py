@@ -8,12 +8,12 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.backends.slots import GROUP_SIZE
 from retracker.geometry.coords import inside, rescale
 from retracker.geometry.homography import jacobian, transform
 from retracker.matching.pair import FIT_PROBES, EncodedPair, Homography, ImageEncoder, PairMatches, View
 from retracker.matching.proposals import MIN_INLIERS, SiftPair, fit_homography
 from retracker.media.resizing import zoom
-from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.queries import grid_points
 from retracker.types import where
 

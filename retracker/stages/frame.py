@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from jaxtyping import Bool, Float, Int, UInt8
+from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
 from retracker.media.resizing import Size
@@ -14,7 +14,7 @@ GreyLevel = tuple[Tensor, Tensor]  # a frame's grey values, and their (x, y) pix
 
 
 @dataclass(frozen=True, kw_only=True)
-class EncodedFrame:
+class EncodedFrame(TensorStruct):
     """All that is computed of a frame before any point is looked at."""
 
     size: Size  # of the frame as given
@@ -34,4 +34,4 @@ class Births(TensorStruct):
 
     xy: Float[Tensor, "N 2"]  # 0 in the other slots
     born: Bool[Tensor, " N"]
-    slots: Int[Tensor, " n"]  # where ``born`` is True: its length is known without waiting for a GPU
+    any_born: bool  # False if the host knows that there are none

@@ -96,9 +96,8 @@ def locate(
 ) -> returns.Hypothesis:
     """Where network and patches find the points, starting from where the ``search`` expects them."""
     # Network: match in the whole frame, look for lost points nearby, refine (``Network.follow``).
-    any_born = len(births.slots) > 0
     prediction, network = net.step(
-        frame.features, search, births.xy[None], births.born[None], births=any_born
+        frame.features, search, births.xy[None], births.born[None], births=births.any_born
     )
 
     # Patches: align the grey values around each query; where they fit, tracking goes on from there.

@@ -29,7 +29,10 @@ class ReTracker(Network):
 
     config: dict[str, Any]  # what rebuilds a net that was loaded from a file
     independent_points = Network.independent_points  # a subclass has to say it again
-    rows_are_independent = False  # whether the CPU backend computes each point by itself
+    # Whether a point's result is the same to the bit however many are computed with it, as with the CPU's
+    # kernels. A matrix product that a researcher writes into the model is not noticed, and rounds otherwise.
+    rows_are_independent = False
+    is_frozen = False  # whether it is compiled for tracking alone, for which a GPU fuses all stages
     _tracking = TrackingConfig()
 
     def __init__(  # noqa: PLR0913 -- its parts and their numbers
@@ -114,12 +117,16 @@ class ReTracker(Network):
                 setattr(net, name, MethodType(method.__func__, net))
         return net
 
+    def compile(self, frozen: bool = False, **options: Any) -> None:
+        super().compile(frozen, **options)
+        self.is_frozen = frozen
+
     def uncompiled(self) -> ReTracker:
         """This network for a short trial, whose size would take minutes to compile. It shares the weights."""
         net = copy(self)
         for name in COMPILED:
             vars(net).pop(name, None)
-        net.compiled = False
+        net.compiled = net.is_frozen = False
         return net
 
 

@@ -4,17 +4,14 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.cpu.accelerate import inference, threads_to_encode, tracking_kernels
-from retracker.media.resizing import Size, resize_bytes
+from retracker.backends.base import Backend
+from retracker.backends.flow import flow_between, shrunk
+from retracker.media.resizing import Size
 from retracker.media.sources import Frame
-from retracker.models import ops
 from retracker.stages.config import TrackingConfig
 from retracker.stages.dino import step as dino
 from retracker.stages.dino.state import DinoKeyframe
 from retracker.stages.motion.flow import GridFlow
-from retracker.stages.patches.alignment import grey
-from retracker.stages.tracker import ReTracker
-from retracker.tracking.encoding import flow_between, flow_image_of
 
 
 class TokenCarrier:
@@ -26,9 +23,8 @@ class TokenCarrier:
 
     def see(self, frame: Frame, net_size: Size, config: TrackingConfig) -> GridFlow | None:
         """Take the next frame; returns its optical flow, which the motion stage needs, too."""
-        with torch.inference_mode(), tracking_kernels():
-            image = resize_bytes(frame.cpu(), {net_size})[net_size]
-            flow_image = flow_image_of(frame, grey(image))
+        image, flow_image = shrunk(frame, net_size)
+        with torch.inference_mode():
             previous = None if self.keyframe is None else self.keyframe.latest
             flow = flow_between(previous, flow_image, config.flow)
             self.keyframe = dino.advance(self.keyframe, image, flow_image, flow, config.dino)
@@ -36,13 +32,11 @@ class TokenCarrier:
             self._tokens = None
         return flow
 
-    def tokens(self, net: ReTracker) -> Float[Tensor, "1 C h w"]:
+    def tokens(self, backend: Backend) -> Float[Tensor, "1 C h w"]:
         """What ``Network.encode`` takes for the frame that was seen last."""
-        keyframe, stride = self.keyframe, net.backbone.token_stride
+        keyframe, stride = self.keyframe, backend.net.backbone.token_stride
         assert keyframe is not None and stride is not None
-        with inference(net), threads_to_encode(net):
-            if self._tokens is None:
-                image = keyframe.image.to(next(net.parameters()).device)
-                self._tokens = net.backbone.frozen_tokens(ops.to_unit_range(image[None]))
-            assert self._tokens is not None
+        if self._tokens is None:
+            self._tokens = backend.frozen_tokens(keyframe.image)
+        with backend.inference():
             return dino.carry(keyframe, self._tokens, stride)

@@ -12,13 +12,11 @@ from jaxtyping import Int
 from torch import Tensor
 
 from retracker.media.resizing import Size
-from retracker.media.sources import Frame
-from retracker.stages.frame import EncodedFrame
 from retracker.stages.positions import FrameStages
 from retracker.stages.visibility.step import hide_behind_cuts, not_tracked
 from retracker.tracking.fusion import Candidates, fuse
 from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
-from retracker.tracking.online import OnlineTracker
+from retracker.tracking.online import AnyFrame, OnlineTracker
 from retracker.types import FrameTracks, Queries, Tracks
 
 # The tracks of several frames share one block of memory: at most so many frames, and so many positions.
@@ -53,7 +51,7 @@ class ClipTracker:
         self._ends = by_frame(chosen, self._last[chosen])
         self._column_of_id = torch.zeros_like(chosen)
 
-    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
+    def step(self, t: int, frame: AnyFrame) -> None:
         """Track through frame ``t``: one that came before, or the next."""
         born = self.born_in(t)
         if len(born):
@@ -63,7 +61,7 @@ class ClipTracker:
         if t in self._ends:
             self._tracker.remove_queries(self._id[self._ends[t]])
 
-    def _find(self, t: int, frame: Frame | EncodedFrame) -> FrameTracks:  # noqa: ARG002
+    def _find(self, t: int, frame: AnyFrame) -> FrameTracks:  # noqa: ARG002
         return self._tracker.step(frame)
 
     def _keep(self, t: int, tracks: FrameTracks) -> None:
@@ -132,12 +130,12 @@ class KeyframeTracker(ClipTracker):
         super().__init__(tracker, self.runs, resting=torch.cat([self._earliest.xy, lanes]))
         self._newest = torch.arange(keyframes.num_points)  # the column of each point's newest run
 
-    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
+    def step(self, t: int, frame: AnyFrame) -> None:
         super().step(t, frame)
         born = self.born_in(t)
         self._newest[self.runs.point[born]] = self.runs.column[born]
 
-    def _find(self, t: int, frame: Frame | EncodedFrame) -> FrameTracks:
+    def _find(self, t: int, frame: AnyFrame) -> FrameTracks:
         if self._on_stages is None:
             return super()._find(t, frame)
         return self._tracker.step(frame, partial(self._tell, self._on_stages, t))

@@ -14,7 +14,7 @@ from retracker.media.resizing import Size
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.clips import ClipTracker
-from retracker.tracking.memory import check_room
+from retracker.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Dense, check_inside, parse_queries
 from retracker.tracking.video import track

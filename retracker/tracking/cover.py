@@ -13,9 +13,8 @@ from torch import Tensor
 from retracker.geometry.coords import inside
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
-from retracker.stages.frame import EncodedFrame
 from retracker.tracking.journal import Journal
-from retracker.tracking.online import OnlineTracker
+from retracker.tracking.online import AnyFrame, OnlineTracker
 from retracker.tracking.queries import checked_mask
 from retracker.tracking.seeding import choose_seeds, in_mask
 from retracker.types import FrameTracks, Reason, TensorStruct
@@ -111,9 +110,7 @@ class CoverTracker:
             for piece in journal.appended(JOURNAL_NAME):
                 self._rows += piece["bytes"].numpy().data
 
-    def step(
-        self, frame: Frame, encoded: Frame | EncodedFrame, time_s: float, cuts: Sequence[int]
-    ) -> FrameTracks:
+    def step(self, frame: Frame, encoded: AnyFrame, time_s: float, cuts: Sequence[int]) -> FrameTracks:
         """Track the next frame, which may be ``encoded`` already. Its time is NaN if it is not known."""
         t, config = self.num_frames, self._tracker.config
         time_s = time_s if isfinite(time_s) else t / ASSUMED_FPS

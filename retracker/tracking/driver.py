@@ -18,19 +18,17 @@ import torch
 from jaxtyping import Bool, Int
 from torch import Tensor
 
-from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.media.sources import Frame, FrameSource
 from retracker.media.sparse_tracks import without_points
+from retracker.memory import check_room
 from retracker.results import SparseResult, TrackResult
-from retracker.stages.frame import EncodedFrame
+from retracker.tracking.ahead import ahead_of
 from retracker.tracking.clips import KeyframeTracker, StageHook
 from retracker.tracking.cover import Cover, CoverTracker
-from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
 from retracker.tracking.jumps import JumpTracker
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.memory import check_room
-from retracker.tracking.online import OnlineTracker
+from retracker.tracking.online import AnyFrame, OnlineTracker
 from retracker.tracking.passes import Passes, from_regular_dino_keyframe, passes_of
 from retracker.tracking.reading import Clip
 from retracker.tracking.way_back import WayBack, keyframe_mask
@@ -51,7 +49,7 @@ class Step(NamedTuple):
     activity: Activity
     span: range  # the frames of its pass, in their order; empty if the video's length is not known
     t: int
-    frame: Frame | EncodedFrame | None = None  # None in a check
+    frame: AnyFrame | None = None  # None in a check
     preview: Tracks | None = None  # (N), from each point's newest run; None in a check
 
 
@@ -102,7 +100,7 @@ class Driver:
     ) -> Steps[TrackResult]:
         """Track points through their keyframes; with ``backward``, also before their first ones.
 
-        With the ``passes`` of ``plan_passes``, points are tracked in chunks, and spare threads encode the
+        With the ``passes`` of ``plan_passes``, points are tracked in chunks, and spare threads work on the
         next frames; no other torch code should run between two steps then. ``min_distance``, ``names`` and
         ``on_stages`` are those of ``KeyframeTracker``. With ``rematch``, all points are given in frame 0,
         and are matched again after a jump, by ``JumpTracker``.
@@ -135,7 +133,7 @@ class Driver:
         if declared is not None and bool((points.keyframes.frame >= declared).any()):  # before any is tracked
             _check_end(points.keyframes, self.source.declared(exact=True) or declared)
         earlier = self._num_recorded
-        clip = Clip(self.source, self.stop, self.tracker.config.cuts, self.journal)
+        clip = self._clip(self.journal, ahead=ahead)
 
         def result() -> TrackResult:
             given = points.keyframes
@@ -153,11 +151,11 @@ class Driver:
         """Keep the video covered with points, in one pass. Raises ValueError if their tracks cannot fit."""
         total = self.source.declared()
         check_room(cover.num_points, total)
-        clip = Clip(self.source, self.stop, self.tracker.config.cuts, self.journal)
+        ahead = self.source.repeatable
+        clip = self._clip(self.journal, ahead=ahead)
         points = CoverTracker(self.tracker, cover, clip.size, self.journal)
         earlier = points.num_frames
-        ahead = self.source.repeatable and gains_from_encoding_ahead(self.tracker, cover.count)
-        steps = self._saving(self._covering(points, clip, ahead=ahead), 0)
+        steps = self._saving(self._covering(points, clip, cover.count, ahead=ahead), 0)
 
         def result() -> SparseResult:
             rows = points.columns()
@@ -175,7 +173,7 @@ class Driver:
 
         ``both_ways`` and ``at_once`` are those of ``WayBack``.
         """
-        clip = Clip(self.source, self.stop, self.tracker.config.cuts)
+        clip = self._clip(None, ahead=False)
         given = keyframe_mask(keyframes.frame, keyframes.point, tracks)
         way_back = WayBack(tracks, given, clip.size, both_ways=both_ways, at_once=at_once)
         self._record("checking")
@@ -188,6 +186,10 @@ class Driver:
         probed = (Step(Activity.CHECKING, span, t) for span, t in way_back.probe(self.tracker, read))
         steps = self._saving(probed, earlier)
         return Steps(total=way_back.steps, earlier=earlier, steps=steps, result=lambda: way_back.result)
+
+    def _clip(self, journal: Journal | None, *, ahead: bool) -> Clip:
+        in_thread = ahead and self.tracker.backend.frees_host
+        return Clip(self.source, self.stop, self.tracker.config.cuts, journal, decodes_ahead=in_thread)
 
     def _tracking(
         self, points: KeyframeTracker, clip: Clip, chunks: list[range], *, ahead: bool
@@ -215,7 +217,7 @@ class Driver:
                 break
         self._end(clip)
 
-    def _covering(self, points: CoverTracker, clip: Clip, *, ahead: bool) -> Generator[Step]:
+    def _covering(self, points: CoverTracker, clip: Clip, num_points: int, *, ahead: bool) -> Generator[Step]:
         """One pass, from the frame that the points have reached."""
         whole = range(self.source.declared() or 0)
         read: dict[int, tuple[Frame, list[int]]] = {}  # with the cuts that were known then
@@ -225,11 +227,9 @@ class Driver:
                 read[t] = frame, [cut for cut in clip.cuts if cut <= t]
                 yield t, frame
 
-        encoded: Generator[tuple[int, Frame | EncodedFrame]] = frames()
+        encoded: Generator[tuple[int, AnyFrame]] = frames()
         if ahead:
-            encoded = encode_ahead(
-                self.tracker.encode, frames(), {points.num_frames}, self.tracker.config.flow
-            )
+            encoded = ahead_of(self.tracker, frames(), {points.num_frames}, num_points)
         with closing(encoded):
             for t, given in encoded:
                 frame, cuts = read.pop(t)
@@ -255,12 +255,12 @@ class Driver:
     ) -> Iterator[Step]:
         """Track some runs through the ``recorded`` frames, which the journal answers, and then the others."""
         points.begin(runs)
-        encoded: Generator[tuple[int, Frame | EncodedFrame]] = (pair for pair in frames)
-        if ahead and gains_from_encoding_ahead(self.tracker, points.num_columns(runs)):
+        encoded: Generator[tuple[int, AnyFrame]] = (pair for pair in frames)
+        if ahead:
             births = set(points.runs.frame[runs].tolist())
             if any(t in recorded for t in births):
                 births.add(recorded[-1] + recorded.step)
-            encoded = encode_ahead(self.tracker.encode, frames, births, self.tracker.config.flow)
+            encoded = ahead_of(self.tracker, frames, births, points.num_columns(runs))
         with closing(encoded):
             for t, frame in chain(_replayed(recorded), encoded):
                 points.step(t, frame)
@@ -284,20 +284,6 @@ class Driver:
                 yield step
                 if self.journal is not None:
                     self.journal.save_if_due()
-
-
-def gains_from_encoding_ahead(tracker: OnlineTracker, num_points: int) -> bool:
-    """Whether a CPU has threads to spare, and little else to do for so many points in each frame."""
-    model = tracker.model
-    return (
-        torch.get_num_threads() > 1
-        and tracker.dino_every == 1  # else a frame's encoding needs the earlier frames
-        and num_points <= tracker.group_size
-        and next(model.parameters()).device.type == "cpu"
-        and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
-        and not has_large_layers(tracker.net)  # such layers share out all threads themselves
-        and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
-    )
 
 
 def _replayed(recorded: range) -> Iterator[tuple[int, Frame]]:

@@ -9,6 +9,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.defaults import usual_defaults
+from retracker.devices import same_random_numbers
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.types import FeaturePyramid
@@ -70,5 +71,5 @@ def results_of_even_slots(
 @contextmanager
 def trial_mode(device: torch.device) -> Iterator[None]:
     """Without gradients. A part that draws random numbers gets the same each time, and uses none up."""
-    with torch.no_grad(), torch.random.fork_rng([device] if device.type == "cuda" else []):
+    with torch.no_grad(), same_random_numbers(device):
         yield

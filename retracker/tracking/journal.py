@@ -20,9 +20,8 @@ from jaxtyping import Int
 from torch import Tensor
 
 from retracker.media.files import open_npz, replacing
-from retracker.stages.frame import EncodedFrame
 from retracker.stages.positions import FrameStages
-from retracker.tracking.online import OnlineTracker
+from retracker.tracking.online import AnyFrame, OnlineTracker
 from retracker.tracking.snapshot import tensor_bytes
 from retracker.types import FrameTracks
 
@@ -193,7 +192,7 @@ class RecordedTracker(OnlineTracker):
 
     def step(
         self,
-        frame: Tensor | np.ndarray | EncodedFrame,
+        frame: np.ndarray | AnyFrame,
         on_stages: Callable[[FrameStages], object] | None = None,
     ) -> FrameTracks:
         if self.num_recorded:

@@ -13,11 +13,10 @@ from retracker.matching.matcher import Matches, match
 from retracker.media.agreement import CLICK_PX
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
-from retracker.stages.frame import EncodedFrame
 from retracker.stages.visibility.cuts import differ, shared_structure, thumbnail
 from retracker.tracking.clips import KeyframeTracker
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.online import OnlineTracker
+from retracker.tracking.online import AnyFrame, OnlineTracker
 from retracker.types import FrameTracks, Tracks
 
 FAR_APART = 0.65  # shared structure of two frames; fast pans stay above it
@@ -38,7 +37,7 @@ class JumpTracker(KeyframeTracker):
         super().__init__(tracker, keyframes, backward=False)
         self._lost = torch.zeros(keyframes.num_points, dtype=torch.bool)
 
-    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
+    def step(self, t: int, frame: AnyFrame) -> None:
         assert isinstance(frame, Tensor)
         xy = self._earliest.xy
         if t == 0:

@@ -11,12 +11,16 @@ import torch
 from jaxtyping import Float, Int
 from torch import Tensor, nn
 
-from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, rows_are_independent
+from retracker.backends import choice
+from retracker.backends.base import Backend
+from retracker.backends.flow import FrameWithFlow, with_flow
+from retracker.backends.slots import GROUP_SIZE, GROWTH
 from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
 from retracker.stages.config import Overrides, TrackingConfig
+from retracker.stages.encoding import FrameSizes, can_carry, tracking_size
 from retracker.stages.frame import EncodedFrame
 from retracker.stages.motion.flow import GridFlow
 from retracker.stages.positions import FrameStages, Stages
@@ -24,15 +28,7 @@ from retracker.stages.tracker import ReTracker, silenced_stages
 from retracker.stages.visibility.step import not_tracked
 from retracker.tracking.carrying import TokenCarrier
 from retracker.tracking.checks import check_probability, check_tracker
-from retracker.tracking.encoding import can_carry, encode_frame, keep_freed_memory, tracking_size, with_flow
-from retracker.tracking.groups import (
-    GROUP_SIZE,
-    GROWTH,
-    PointGroup,
-    balanced_group_size,
-    common_group_size,
-    gpu_group_size,
-)
+from retracker.tracking.groups import PointGroup
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
     ARGUMENTS,
@@ -47,6 +43,7 @@ from retracker.tracking.snapshot import (
 from retracker.types import FeaturePyramid, FrameTracks
 
 log = logging.getLogger(__name__)
+AnyFrame = Frame | FrameWithFlow | EncodedFrame  # as far prepared as it may be
 
 
 class OnlineTracker:
@@ -99,7 +96,8 @@ class OnlineTracker:
 
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
-        vars(self).pop("net", None)  # it may hold a copy of weights that have changed
+        if (backend := vars(self).pop("backend", None)) is not None:  # the weights may have changed
+            backend.rest()
         self._config = self.model.tracking.override(self._overrides)
         if self._overrides and (silenced := silenced_stages(self.model, self._config)):
             warn_once(f"these stages need one that is switched off, and do nothing: {', '.join(silenced)}")
@@ -110,6 +108,7 @@ class OnlineTracker:
         self._working_size: Size | None = None
         self._previous: Tensor | None = None  # the last frame at that size, grey
         self._previous_colours: Tensor | None = None  # and at the finest size, if spots are followed
+        self._largest_group: int | None = None  # known once the device's memory has run out
         self._next_id = 0
         self._born: dict[int, Tensor] = {}  # queries of the next frame, by id
 
@@ -131,10 +130,18 @@ class OnlineTracker:
 
     @cached_property
     @usual_defaults()
+    def backend(self) -> Backend:
+        """What runs the model on its device."""
+        return choice.backend_for(self.model)
+
+    @property
     def net(self) -> ReTracker:
         """The network that is run: the model, with the CPU backend's layers where these are available."""
-        keep_freed_memory()
-        return accelerate(self.model) if can_accelerate(self.model) else self.model
+        return self.backend.net
+
+    def working_size(self, frame: AnyFrame) -> Size:
+        """The size at which the network sees a frame."""
+        return self._working_size or tracking_size(self.model, size_of(frame), self.image_size)
 
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
         """Track points (N, 2) from the next frame given to ``step`` on; returns their ids.
@@ -183,7 +190,7 @@ class OnlineTracker:
     @usual_defaults()
     def step(
         self,
-        frame: Tensor | np.ndarray | EncodedFrame,
+        frame: np.ndarray | AnyFrame,
         on_stages: Callable[[FrameStages], object] | None = None,
     ) -> FrameTracks:
         """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.
@@ -191,8 +198,8 @@ class OnlineTracker:
         ``on_stages`` is called once, with where each stage has put the points. It changes no track.
         Raises ValueError if the frame's size is not that of the first, or a query lies outside it.
         """
-        frame = frame if isinstance(frame, EncodedFrame) else rgb(frame)
-        size = frame.size if isinstance(frame, EncodedFrame) else (frame.shape[-2], frame.shape[-1])
+        frame = frame if isinstance(frame, EncodedFrame | FrameWithFlow) else rgb(frame)
+        size = size_of(frame)
         if self._size not in (None, size):
             expected = f"a frame of {format_size(self._size)} like the first"
             raise ValueError(f"expected {expected}, got {format_size(size)}")
@@ -212,32 +219,33 @@ class OnlineTracker:
         if isinstance(frame, EncodedFrame):
             encoded = frame
         elif self.dino_every > 1:
-            encoded = replace(self._encode(frame, None, self._carrier.tokens(self.net)), flow=flow)
+            encoded = replace(self._encode(frame, None, self._carrier.tokens(self.backend)), flow=flow)
         else:
             encoded = self._encode(frame, self._previous)
         seen: list[FrameStages] = []  # of each group
-        with inference(self.net):
+        with torch.inference_mode():
             tracks = self._advance(encoded, queries, None if on_stages is None else seen.append)
         if on_stages is not None:
             on_stages(in_frame_pixels(by_id(seen), encoded))
         return tracks.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
-    def _carry_tokens(self, frame: Frame | EncodedFrame) -> GridFlow | None:
+    def _carry_tokens(self, frame: AnyFrame) -> GridFlow | None:
         """Let DINOv2's tokens follow a frame, also without points; returns the optical flow."""
-        if isinstance(frame, EncodedFrame):
+        if not isinstance(frame, Tensor):
             raise ValueError(
                 "with dino.every above 1, expected the frame itself, not another tracker's encoding"
             )
-        size = (frame.shape[-2], frame.shape[-1])
-        self._working_size = self._working_size or tracking_size(self.model, size, self.image_size)
+        self._working_size = self.working_size(frame)
         return self._carrier.see(frame, self._working_size, self.config)
 
-    def _encode(self, frame: Frame, previous: Tensor | None, tokens: Tensor | None = None) -> EncodedFrame:
-        size = (frame.shape[-2], frame.shape[-1])
-        working_size = self._working_size or tracking_size(self.model, size, self.image_size)
-        finest = finest_size(size, self.max_size)
-        with inference(self.net):
-            return encode_frame(self.net, frame, working_size, finest, self.config, previous, tokens)
+    def _encode(
+        self, frame: Frame | FrameWithFlow, previous: Tensor | None, tokens: Tensor | None = None
+    ) -> EncodedFrame:
+        size, config = size_of(frame), self.config
+        sizes = FrameSizes.of(
+            self.net, size, self.working_size(frame), finest_size(size, self.max_size), config
+        )
+        return self.backend.encode(frame, sizes, config, previous, tokens)
 
     def _advance(
         self,
@@ -255,8 +263,20 @@ class OnlineTracker:
         self._previous_colours = frame.colours
         self._working_size = frame.net_size
 
-        net = self.net.with_tracking(config)
-        tracks = by_id(map_groups(net, lambda group: group.step(net, frame, on_stages), self._groups))
+        def step(group: PointGroup) -> list[tuple[PointGroup, FrameTracks]]:
+            """A group with its tracks; or its halves with theirs, if the device's memory runs out."""
+            try:
+                return [(group, group.step(self.backend, frame, config, on_stages))]
+            except torch.OutOfMemoryError:
+                if not self.model.independent_points or len(group.ids) - group.ids.count(None) == 1:
+                    raise
+            halves = group.halves()
+            self._largest_group = len(halves[0].ids)
+            return [pair for half in halves for pair in step(half)]
+
+        stepped = [pair for pairs in self.backend.map_groups(step, self._groups) for pair in pairs]
+        self._groups = [group for group, _ in stepped]
+        tracks = by_id([of_group for _, of_group in stepped])
 
         xy = rescale(tracks.tracks, frame.net_size, frame.size)
         xy[len(xy) - len(queries) :] = queries  # the latest ids; to the bit, whatever resizing rounds
@@ -274,23 +294,17 @@ class OnlineTracker:
             self._groups[-1].add(keys[start : start + size], xy[start : start + size])
 
     def _chosen_size(self, num_new: int, features: FeaturePyramid) -> int:
-        """The size of new groups. On a GPU, and for points that see each other, the last one grows to it."""
-        net = self.net
-        if net.independent_points and features.levels[0].map.is_cpu:
-            return (
-                balanced_group_size(max(num_new, self.expected_points), self.spare_points)
-                if rows_are_independent(net)
-                else self.group_size
-            )
+        """The size of new groups. Where the backend lets groups grow, the last one grows to it."""
+        backend = self.backend
+        if not backend.grows_groups:
+            return backend.group_size(features, max(num_new, self.expected_points), self.spare_points)
         lacking = num_new - sum(group.ids.count(None) for group in self._groups)
         if lacking <= 0:
             return self.group_size
         last_size = len(self._groups[-1].ids) if self._groups else 0
-        needed, least = last_size + lacking, int(GROWTH * last_size)
-        if net.independent_points:
-            size = gpu_group_size(net, features, max(needed, least))
-        else:
-            size = common_group_size(net, features, needed, least)
+        needed = last_size + lacking
+        size = backend.group_size(features, needed, max(0, int(GROWTH * last_size) - needed))
+        size = min(size, self._largest_group or size)
         if self._groups:
             self._groups[-1].enlarge(size)
         return size
@@ -325,7 +339,7 @@ class OnlineTracker:
         All settings, and the working size, are the snapshot's. Raises ValueError if it is none, is damaged,
         or was taken with other weights.
         """
-        config, groups = read_snapshot(kept, self.model, self.net)
+        config, groups = read_snapshot(kept, self.model)
         dino_keyframe = read_dino_keyframe(kept)
         for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
@@ -338,14 +352,22 @@ class OnlineTracker:
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))  # on the host, which computes the flow
         colours = plain(kept.get("previous_colours"))
-        self._previous_colours = None if colours is None else colours.to(next(self.model.parameters()).device)
+        self._previous_colours = None if colours is None else colours.to(self.backend.device)
         self._next_id = kept["next_id"]
         self._born = plain(dict(kept["born"]))
         self._keep_groups(groups)
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy builds its own backend, whose kernels cannot be pickled."""
-        return {name: value for name, value in vars(self).items() if name != "net"}
+        return {name: value for name, value in vars(self).items() if name != "backend"}
+
+
+def size_of(frame: AnyFrame) -> Size:
+    """The height and the width of a frame as it was given."""
+    if isinstance(frame, EncodedFrame):
+        return frame.size
+    pixels = frame.pixels if isinstance(frame, FrameWithFlow) else frame
+    return pixels.shape[-2], pixels.shape[-1]
 
 
 def by_id[Points: (FrameTracks, FrameStages)](groups: Sequence[Points]) -> Points:

@@ -7,9 +7,9 @@ from time import perf_counter
 import torch
 
 from retracker.media.sources import FrameSource
+from retracker.memory import check_room, check_room_together, format_bytes, free_memory
 from retracker.stages.dino.step import between_dino_keyframes
 from retracker.tracking.keyframes import FORWARD_LANES, Keyframes
-from retracker.tracking.memory import check_room, check_room_together, format_bytes, free_memory
 from retracker.tracking.online import OnlineTracker
 
 MANY_POINTS = 2000  # with more, a trial measures what a point costs
@@ -69,8 +69,8 @@ def plan_passes(
         return passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
 
     cost = measure_cost(tracker, source, keyframes, min(TRIAL_POINTS, chunk_size))
-    device = next(tracker.model.parameters()).device
-    room = max(0, free_memory(device) - (0 if device.type == "cuda" else tracks_bytes))
+    backend = tracker.backend
+    room = max(0, free_memory(backend.device) - (0 if backend.has_own_memory else tracks_bytes))
     point_bytes = cost.state_bytes * num_runs / num_points
     fitting = int((min(SAVED_SHARE * room, SAVED_BYTES) if saved else STATE_SHARE * room) / point_bytes)
     if not tracker.model.independent_points:
@@ -83,7 +83,7 @@ def plan_passes(
             f"but {format_bytes(room)} are free; use at most {fitting:,}, or a video that can be read again"
         )
     passes = passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
-    if device.type != "cpu":  # a GPU takes hardly longer for many points than for those of the trial
+    if backend.frees_host:  # a GPU takes hardly longer for many points than for those of the trial
         return passes
     return _with_estimate(passes, cost, num_runs, tracks_bytes + chunk_size * point_bytes)
 

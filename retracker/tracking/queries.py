@@ -13,7 +13,7 @@ from torch import Tensor
 from retracker.geometry import coords
 from retracker.geometry.coords import inside
 from retracker.media.resizing import Size, format_size
-from retracker.tracking.memory import check_room
+from retracker.memory import check_room
 from retracker.types import Queries
 
 LAST_FRAME = 2**31 - 1  # no video is this long, and larger numbers may overflow an integer

@@ -15,6 +15,7 @@ from retracker.media.sources import WHOLE, Frame, FrameSource, TimedFrame
 from retracker.media.tracked_images import describe_images
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.settings import CutConfig
+from retracker.tracking.ahead import read_ahead
 from retracker.tracking.journal import Journal
 
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
@@ -30,7 +31,8 @@ class OtherSizeError(ValueError):
 class Clip:
     """The numbered frames of a video, forward and backward, until ``stop`` returns True.
 
-    It notes their times and the cuts between them, also in a ``journal``.
+    It notes their times and the cuts between them, also in a ``journal``. If it ``decodes_ahead``, a thread
+    reads the source.
     """
 
     def __init__(
@@ -39,6 +41,8 @@ class Clip:
         stop: Callable[[], object] | None,
         cuts: CutConfig,
         journal: Journal | None = None,
+        *,
+        decodes_ahead: bool = False,
     ) -> None:
         self.source = source
         self.size = source.size()
@@ -48,6 +52,7 @@ class Clip:
         self._has_ended = False
         self._shots = CutFinder(cuts)
         self._stop = stop
+        self._decoded: Callable[[Iterator], Iterator] = read_ahead if decodes_ahead else iter
         if journal is not None:
             journal.attach("clip", self, growing=["times"])
 
@@ -60,7 +65,7 @@ class Clip:
         self.num_frames = max(self.num_frames, start)
         if self._has_ended and start == len(self.times):
             return
-        for t, timed in self._until_stopped(enumerate(self.source.timed_from(start))):
+        for t, timed in self._until_stopped(enumerate(self._decoded(self.source.timed_from(start)))):
             if timed is None or t < start:
                 continue
             time, frame = timed
@@ -77,7 +82,7 @@ class Clip:
 
     def read(self, span: range) -> Iterator[tuple[int, Frame]]:
         """The frames of a span, which may run backward."""
-        return self._until_stopped(read_span(self.source, span))
+        return self._until_stopped(self._decoded(read_span(self.source, span)))
 
     def description(self) -> dict[str, Any]:
         """The fields of a ``TrackResult`` that describe the frames so far."""

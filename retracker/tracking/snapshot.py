@@ -16,17 +16,18 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from retracker.backends import choice
+from retracker.backends.flow import with_flow
 from retracker.checkpoint import packaged, read_weights
-from retracker.cpu.accelerate import inference
 from retracker.media.resizing import SHORTEST_PX, finest_size
 from retracker.stages.config import SETTINGS, TrackingConfig
 from retracker.stages.dino.state import DinoKeyframe
 from retracker.stages.dino.step import blank_dino_keyframe
+from retracker.stages.encoding import FrameSizes, pyramid_sizes, tracking_size
 from retracker.stages.patches.state import PatchTracks
 from retracker.stages.selection import SLOT_STEP
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
-from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_size
 from retracker.tracking.groups import PointGroup
 from retracker.types import TensorStruct
 
@@ -60,15 +61,18 @@ def with_checksum(snapshot: dict[str, Any]) -> dict[str, Any]:
 
 def store_group(group: PointGroup) -> dict[str, Any]:
     """A group as a snapshot holds it."""
-    stored = {STORED_NAMES.get(name, name): part for name, part in plain(group.state).items()}
+    state = group.state
+    if state.network is not None and state.network.alive.shape[1] >= len(group.ids) + SLOT_STEP:
+        state = state.resized(len(group.ids))  # it was widened to be in a batch with others
+    stored = {STORED_NAMES.get(name, name): part for name, part in plain(state).items()}
     patches = stored["patches"] or {"levels": [], "tracks": None}
     stored["patches"] = patches.pop("levels")
     stored |= {f"patch_{name}": part for name, part in patches.items()}
     return {"ids": list(group.ids), **stored}
 
 
-def read_snapshot(snapshot: Any, model: ReTracker, net: ReTracker) -> tuple[TrackingConfig, list[PointGroup]]:
-    """Check all of a snapshot; returns its thresholds and groups. ``net`` is what computes for ``model``.
+def read_snapshot(snapshot: Any, model: ReTracker) -> tuple[TrackingConfig, list[PointGroup]]:
+    """Check all of a snapshot; returns its thresholds and groups.
 
     Raises ValueError if it is none, is damaged, or was taken with other weights.
     """
@@ -83,7 +87,7 @@ def read_snapshot(snapshot: Any, model: ReTracker, net: ReTracker) -> tuple[Trac
 
     groups = []
     if snapshot["groups"]:
-        blank = blank_state(net, config, num_grey_levels(snapshot, model))
+        blank = blank_state(model, config, num_grey_levels(snapshot, model))
         groups = [restore_group(stored, blank) for stored in snapshot["groups"]]
     if snapshot["version"] >= FIRST_WITH_CHECKSUM:
         stated = snapshot.get("checksum")
@@ -186,20 +190,19 @@ def num_grey_levels(snapshot: Mapping[str, Any], model: ReTracker) -> int:
     return len(pyramid_sizes(working_size, finest_size(size, settings["max_size"])))
 
 
-def blank_state(net: ReTracker, config: TrackingConfig, num_levels: int) -> GroupState:
+def blank_state(model: ReTracker, config: TrackingConfig, num_levels: int) -> GroupState:
     """The state after two black frames with every stage switched on: what a state looks like."""
     config = config.override({name: True for name in SETTINGS if name.endswith(".enabled")})
-    net = net.with_tracking(config).uncompiled()
+    backend = choice.backend_for(model.uncompiled())
     size = (SHORTEST_PX, SHORTEST_PX)
     black = torch.zeros(3, *size, dtype=torch.uint8)
     group = PointGroup(SLOT_STEP)
     group.add([0], torch.full((1, 2), SHORTEST_PX / 2))
-    previous = None
-    with inference(net):
-        for _ in range(2):
-            frame = encode_frame(net, black, size, size, config, previous)
-            group.step(net, replace(frame, grey_levels=frame.grey_levels * num_levels))
-            previous = frame.flow_image
+    frame = backend.encode(black, FrameSizes.of(model, size, size, size, config), config)
+    frame = replace(frame, grey_levels=frame.grey_levels * num_levels)
+    with torch.inference_mode():
+        for previous in (None, frame.flow_image):
+            group.step(backend, with_flow(frame, previous, config.flow), config)
     return group.state
 
 

@@ -27,7 +27,7 @@ from retracker.tracking.cover import Cover
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes, keyframes_of, plan_correction
-from retracker.tracking.memory import check_room
+from retracker.memory import check_room
 from retracker.tracking.names import Names
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import plan_passes

@@ -6,14 +6,11 @@ loss whose backward pass only hands over the gradients, so DDP, accumulation and
 
 import logging
 import random
-import traceback
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping
-from contextlib import AbstractContextManager
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -22,7 +19,8 @@ import torch._functorch.config
 from jaxtyping import Float, Int
 from torch import Tensor, nn
 
-from retracker.graphs import CudaGraphs
+from retracker.devices import same_random_numbers
+from retracker.graphs import CudaGraphs, NotReplayable, describe
 from retracker.models.network import Network
 from retracker.types import TensorStruct, Tracks, VideoSample
 
@@ -61,10 +59,6 @@ class Way(NamedTuple):
 
 REPLAYED = Way("replayed", 0.02, 0.2)  # the same kernels, but a GPU sums in any order, and partly in bf16
 FUSED = Way("fused", 0.1, 0.5)  # it rounds at other places, and some points then take another match
-
-
-class NotReplayable(Exception):
-    """A graph would not compute what the plain step does."""
 
 
 class Replay:
@@ -229,24 +223,8 @@ def gradients_by_part(outputs: Outputs) -> dict[str, Float[Tensor, " _"]]:
     return {part: torch.cat(gradients) for part, gradients in parts.items()}
 
 
-def same_random_numbers(device: torch.device) -> AbstractContextManager:
-    """A block after which a GPU draws the same random numbers again."""
-    return torch.random.fork_rng([device] if device.type == "cuda" else [])
-
-
 def host_random_state(device: torch.device) -> tuple:
     """What changes when Python, NumPy or torch draws a number anywhere but on the device."""
     _, keys, position, *_ = np.random.get_state()
     of_torch = None if device.type == "cpu" else torch.get_rng_state().numpy().tobytes()
     return random.getstate(), np.asarray(keys).tobytes(), position, of_torch
-
-
-def describe(error: Exception) -> str:
-    """An error in one line, with the last place outside torch through which it came."""
-    if isinstance(error, NotReplayable):
-        return str(error)
-    of_torch = Path(torch.__file__).parent
-    frames = traceback.extract_tb(error.__traceback__)
-    *_, place = (frame for frame in frames if not Path(frame.filename).is_relative_to(of_torch))
-    first_line = str(error).strip().partition("\n")[0]
-    return f"{type(error).__name__} in {place.filename}, line {place.lineno}: {first_line}"

@@ -40,6 +40,5 @@ class TurnTemplates:
     def turn(
         self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, " N"], turns: Any
     ) -> tuple[Any, TrackState]:
-        births = Births(xy=state.last.xy[0] * born[:, None], born=born, slots=select(born).computed)
-        config = self.net.tracking.turning
-        return turning.turn(self.net.steerer, features, turns, state, births, config, may_wait=False)
+        births = Births(xy=state.last.xy[0] * born[:, None], born=born, any_born=not select(born).is_empty)
+        return turning.turn(self.net.steerer, features, turns, state, births, self.net.tracking.turning)

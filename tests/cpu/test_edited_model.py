@@ -10,7 +10,7 @@ from skimage import data
 from retracker import Grid, load, match, track
 from retracker.benchmarks.methods import load_method
 from retracker.configuration import compose_config
-from retracker.cpu.accelerate import accelerate, has_avx2, rows_are_independent
+from retracker.cpu.accelerate import accelerate, has_avx2
 from retracker.models import coarse, ops, refiner
 from retracker.models.backbones import xfeat
 from retracker.models.memory import Memory
@@ -112,6 +112,6 @@ def test_an_edit_to_a_rare_branch_of_an_operator_is_noticed(tmp_path, monkeypatc
 
 def test_all_slots_are_computed_where_torch_multiplies():
     net = load("tiny")
-    assert rows_are_independent(accelerate(net))
+    assert accelerate(net).rows_are_independent
     net.coarse.query_blocks[0].attention.backend = "linear"
-    assert not rows_are_independent(accelerate(net))
+    assert not accelerate(net).rows_are_independent

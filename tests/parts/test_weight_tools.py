@@ -17,7 +17,7 @@ from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.videos import UnlabelledVideos
 from retracker.media.video import write_video
 from retracker.shell import INTERRUPTED
-from retracker.tracking.encoding import zoomed_size
+from retracker.stages.encoding import zoomed_size
 from retracker.train import build_module
 from retracker.training.parts.distillation import data as distil_data
 from retracker.training.parts.distillation import losses as distil_losses

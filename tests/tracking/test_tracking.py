@@ -15,7 +15,7 @@ from retracker.media.sources import FrameStream
 from retracker.media.video import read_video, write_video
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.network import above_threshold
-from retracker.tracking.encoding import SMALLEST, tracking_size
+from retracker.stages.encoding import SMALLEST, tracking_size
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Dense, Grid, Mask
 from retracker.tracking.video import track

@@ -17,7 +17,7 @@ from retracker.stages import ops
 from retracker.stages.dots.settings import DotConfig
 from retracker.stages.dots.state import Dots
 from retracker.stages.frame import Births, GreyLevel
-from retracker.stages.selection import Selection, select
+from retracker.stages.selection import select
 from retracker.types import TensorStruct, Tracks, where
 
 # The filter works on a grid, and all these are steps of that.
@@ -108,9 +108,9 @@ def admit(
     state: Dots | None, blobs: BlobFilter, xy: Float[Tensor, "N 2"], births: Births, config: DotConfig
 ) -> Dots:
     """Decide which of the new points are dots: round, small and alone."""
-    if state is not None and not len(births.slots):
+    if state is not None and not births.any_born:
         return state
-    new = Selection(births.born, births.slots)
+    new = select(births.born)
     clicks = new.take(xy)
     bright = torch.ones_like(clicks[:, 0])
     as_bright, as_dark = (blobs.contrasts(clicks, sign, AT_PLACE).amax(-1) for sign in (bright, -bright))

@@ -15,9 +15,11 @@ from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
 from retracker.geometry.coords import constant, inside
+from retracker.models.dispatch import operator
 from retracker.stages import ops
 from retracker.stages.ops import PatchWindow, StepLimits, determinant
 from retracker.stages.patches.settings import AlignmentConfig
+from retracker.stages.selection import rows_at_once
 from retracker.types import TensorStruct
 
 RADIUS = 11  # pixels: patches are 23 x 23
@@ -69,7 +71,7 @@ def extract_patches(image: Grey, points: Float[Tensor, "N 2"], *, crop: bool = F
     gradient_y = (padded[2:, 1:-1] - padded[:-2, 1:-1]) / 2
 
     count = len(points)
-    at_once = SOLVED_AT_ONCE if image.is_cpu else count
+    at_once = rows_at_once(image, steady=SOLVED_AT_ONCE, most=count)
     points = F.pad(points, (0, 0, 0, -count % at_once))
     upright = torch.eye(2, device=points.device).expand(len(points), 2, 2)
     samples = torch.stack(
@@ -135,9 +137,14 @@ def solve(samples: Float[Tensor, "3 n P"], weights: Float[Tensor, "n P"]) -> Pat
     weighted = columns * weights[:, None]
     normal = weighted @ columns.mT
     damping = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6
-    # Damped equations have a solution; ``solve`` would wait for a GPU to say so.
-    solver, _ = torch.linalg.solve_ex(normal + torch.diag_embed(damping), weighted)
+    solver = solve_definite(normal + torch.diag_embed(damping), weighted)
     return Patches(values=columns[:, -1], solver=solver.contiguous())
+
+
+@operator
+def solve_definite(matrix: Float[Tensor, "n K K"], right: Float[Tensor, "n K P"]) -> Float[Tensor, "n K P"]:
+    """Solve equations whose matrices are positive definite, so that there is no failure to ask about."""
+    return torch.linalg.solve_ex(matrix, right).result
 
 
 @constant

@@ -33,13 +33,13 @@ def admit(
     state: PatchState | None, levels: Sequence[GreyLevel], births: Births, config: PatchConfig
 ) -> PatchState | None:
     """Take the patches around new points."""
-    if not levels or not len(births.slots):
+    if not levels or not births.any_born:
         return state
     tracks = replace(PatchTracks.resting(births.xy), held=births.born)
     if state is None:
         state = PatchState(levels=(), tracks=tracks)
     state = replace(state, tracks=where(births.born, tracks, state.tracks))
-    return take_patches(state, levels, births.xy, Selection(births.born, births.slots), config)
+    return take_patches(state, levels, births.xy, select(births.born), config)
 
 
 def align(

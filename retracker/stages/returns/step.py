@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass, replace
 from functools import partial
-from operator import itemgetter
 from typing import NamedTuple
 
 import torch
@@ -21,7 +20,7 @@ from retracker.stages.patches.state import PatchState, PatchTracks
 from retracker.stages.returns import gate, search
 from retracker.stages.returns.settings import ReturnConfig
 from retracker.stages.returns.state import Returns
-from retracker.stages.selection import SLOT_STEP, select
+from retracker.stages.selection import RareWork, Selection, select
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
 from retracker.stages.visibility.step import confidence_before_verifier
@@ -65,17 +64,15 @@ def admit(
     net: ReTracker, frame: EncodedFrame, state: Returns | None, births: Births, config: TrackingConfig
 ) -> Returns | None:
     """Describe the new points, and their look-alikes in this frame."""
-    if net.gate is None or not config.is_on("returns") or not len(births.slots):
+    if net.gate is None or not config.is_on("returns") or not births.any_born:
         return state
-    slots = rows_for(births.born, net)
-    with torch.autocast(slots.device.type, enabled=False):
-        descriptors, likeness = search.with_look_alikes(frame, births.xy[slots], net.steerer)
-    born = births.born[slots]
-    new = Returns(
-        descriptors=descriptors, likeness=likeness, lost_frames=torch.zeros_like(slots), has_query=born
-    )
-    state = state or new.map(lambda x: x.new_zeros(len(births.born), *x.shape[1:]))
-    return state.map(partial(put, slots, born, 0), new)
+    new = select(births.born, steady=True)
+    with torch.autocast(births.xy.device.type, enabled=False):
+        descriptors, likeness = search.with_look_alikes(frame, new.take(births.xy), net.steerer)
+    never = torch.zeros_like(new.computed)
+    fresh = Returns(descriptors=descriptors, likeness=likeness, lost_frames=never, has_query=new.is_wanted)
+    state = state or fresh.map(lambda x: x.new_zeros(len(births.born), *x.shape[1:]))
+    return state.map(new.put, fresh)
 
 
 def search_lost(
@@ -94,32 +91,33 @@ def search_lost(
     is_lost = state.has_query & (state.lost_frames > 0) & is_doubtful
     if before.spots is not None:
         is_lost = is_lost & ~before.spots.leads  # the spotter has a search of its own
-    if not is_lost.any():  # a GPU is waited for here, and once more if a point is lost
+    lost = select(is_lost, steady=True)
+    if lost.is_empty:
         return first, None
 
-    lost = propose(net.gate, frame, state, first, rows_for(is_lost, net), is_lost, rules)
+    candidates = propose(net.gate, frame, state, first, lost, rules)
     never = torch.zeros_like(is_lost)
     outcome = Outcome(
         is_back=never,
         probability=never.float(),
-        match_xy=first.aligned.xy.index_copy(0, lost.slots, lost.match_xy),
-        is_matched=never.index_copy(0, lost.slots, lost.is_matched),
+        match_xy=lost.put(first.aligned.xy, candidates.match_xy),
+        is_matched=lost.put(never, candidates.is_matched),
     )
-    if not lost.is_promising.any():
+    promising = select(candidates.is_promising, RareWork.SECOND_START, steady=True)
+    if promising.is_empty:
         return first, outcome
 
-    tried = lost.map(itemgetter(rows_for(lost.is_promising, net)))
+    tried = candidates.map(promising.take)
     second = start_again(net, frame, before.network, first.templates, tried, config)
     logit = judge(net.gate, frame, tried, second)
     is_back = tried.is_promising & (probability(logit) > rules.accept_probability)
     if select(is_back).is_empty:
         return first, outcome
+    back = Selection(never.index_copy(0, tried.slots, is_back), tried.slots, has_others=True)
     outcome = replace(
-        outcome,
-        is_back=never.index_copy(0, tried.slots, is_back),
-        probability=outcome.probability.index_copy(0, tried.slots, probability(logit)),
+        outcome, is_back=back.mask, probability=back.put(outcome.probability, probability(logit))
     )
-    return merged(first, as_found(second, logit), tried.slots, is_back), outcome
+    return merged(first, as_found(second, logit), back), outcome
 
 
 def propose(
@@ -127,28 +125,27 @@ def propose(
     frame: EncodedFrame,
     state: Returns,
     first: Hypothesis,
-    slots: Int[Tensor, " n"],
-    is_lost: Bool[Tensor, " N"],
+    lost: Selection,
     config: ReturnConfig,
 ) -> Candidates:
-    """Search the frame for the points of some slots, and ask the gate which deserve a second start."""
-    known = state.map(itemgetter(slots))
-    expected = first.aligned.xy[slots]
-    with torch.autocast(slots.device.type, enabled=False):
+    """Search the frame for the lost points, and ask the gate which deserve a second start."""
+    known = state.map(lost.take)
+    expected = lost.take(first.aligned.xy)
+    with torch.autocast(expected.device.type, enabled=False):
         proposal = search.propose(frame, known.descriptors, expected, config.distance_cost)
-        of_first = gate.fit(first.prediction, first.aligned)[slots]
+        of_first = lost.take(gate.fit(first.prediction, first.aligned))
         cues = gate.proposal_cues(frame, known, proposal, expected, of_first)
         is_promising = probability(net.screen(cues)) >= config.try_probability
         match_xy, is_matched = best_match(frame, known, expected, config)
     return Candidates(
-        slots=slots,
+        slots=lost.computed,
         known=known,
         expected=expected,
         xy=proposal.xy,
         cues=cues,
-        is_promising=is_lost[slots] & is_promising,
+        is_promising=lost.is_wanted & is_promising,
         match_xy=match_xy,
-        is_matched=is_lost[slots] & is_matched,
+        is_matched=lost.is_wanted & is_matched,
     )
 
 
@@ -224,19 +221,17 @@ def as_found(second: Hypothesis, logit: Float[Tensor, " n"]) -> Hypothesis:
     )
 
 
-def merged(
-    first: Hypothesis, second: Hypothesis, slots: Int[Tensor, " n"], is_back: Bool[Tensor, " n"]
-) -> Hypothesis:
-    """The hypothesis of all points, with the ``second`` for those of its ``slots`` that are back."""
+def merged(first: Hypothesis, second: Hypothesis, back: Selection) -> Hypothesis:
+    """The hypothesis of all points, with the ``second`` for those that are back."""
     assert first.templates is not None and second.templates is not None
-    in_rows, in_batch = (partial(put, slots, is_back, dim) for dim in (0, 1))
+    in_batch = partial(back.put, dim=1)
     predictions = (replace(x.prediction, dense=None, dense_offsets=None) for x in (first, second))
     return Hypothesis(
         prediction=next(predictions).map(in_batch, next(predictions)),
         network=first.network.map(in_batch, second.network),
-        aligned=first.aligned.map(in_rows, second.aligned),
+        aligned=first.aligned.map(back.put, second.aligned),
         templates=replace(
-            first.templates, tracks=first.templates.tracks.map(in_rows, second.templates.tracks)
+            first.templates, tracks=first.templates.tracks.map(back.put, second.templates.tracks)
         ),
     )
 
@@ -250,20 +245,3 @@ def best_match(
         return expected, torch.zeros_like(known.has_query)
     xy, gain = search.best_token(frame.tokens, frame.net_size, tokens, expected, config.report_distance_cost)
     return xy, (known.lost_frames >= config.report_after) & (gain > config.report_gain)
-
-
-def rows_for(mask: Bool[Tensor, " N"], net: ReTracker) -> Int[Tensor, " n"]:
-    """The slots to compute for the points of a mask, which has at least one. Some may come twice.
-
-    Only the CPU backend's results do not depend on the number of rows; elsewhere all slots are computed.
-    """
-    if not net.rows_are_independent:
-        return torch.arange(len(mask), device=mask.device)
-    slots = mask.nonzero()[:, 0]
-    return torch.cat([slots, slots[-1:].expand(-len(slots) % SLOT_STEP)])
-
-
-def put(slots: Int[Tensor, " n"], chosen: Bool[Tensor, " n"], dim: int, old: Tensor, new: Tensor) -> Tensor:
-    """``old`` with the ``new`` values of the chosen ones among ``slots``; ``dim`` is the axis of points."""
-    is_new = chosen.view(-1, *[1] * (old.ndim - dim - 1))
-    return old.index_copy(dim, slots, torch.where(is_new, new.to(old.dtype), old.index_select(dim, slots)))

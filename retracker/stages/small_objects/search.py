@@ -1,14 +1,13 @@
 """Look for spots with the spotter, each in a window around the place to which it was moving."""
 
 from dataclasses import replace
-from operator import itemgetter
 
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.geometry.coords import inside, patch_offsets
-from retracker.stages.selection import batches, select, wait_for_slots
+from retracker.stages.selection import RareWork, rows_at_once, select
 from retracker.stages.small_objects import windows
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.small_objects.spotter import Spotter, SpotWindow, coasted
@@ -19,7 +18,7 @@ SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
 OVERLAP = 2.0  # radii within which two places of a spot overlap
-WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
+WINDOWS_AT_ONCE = 64  # at most, which limits their memory
 
 
 def search(
@@ -94,10 +93,13 @@ def locate_all(
     is_steady = spots.is_moving & (spots.missing == 0)
     is_large = SIDE * spots.looks.cell > config.far_enough
     is_near = (is_steady | is_large) & (speed < SIDE / 8)
-    near, far = wait_for_slots(wanted & is_near, wanted & ~is_near)
-    for side, slots in ((SIDE, near), (WIDE_SIDE, far)):
-        for batch in batches(slots, 1 if xy.is_cpu else WINDOWS_AT_ONCE):
-            xy[batch], probability[batch] = locate(spotter, frames, spots.map(itemgetter(batch)), side)
+    near = select(wanted & is_near, RareWork.NEAR_WINDOW)
+    wide = select(wanted & ~is_near, RareWork.WIDE_WINDOW)
+    for side, chosen in ((SIDE, near), (WIDE_SIDE, wide)):
+        for part in chosen.parts(rows_at_once(xy, steady=1, most=WINDOWS_AT_ONCE)):
+            found_xy, found_probability = locate(spotter, frames, spots.map(part.take), side)
+            xy = part.put(xy, found_xy)
+            probability = part.put(probability, found_probability)
     return xy, probability
 
 

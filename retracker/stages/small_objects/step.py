@@ -73,7 +73,7 @@ def follow(
         moving.take(is_vacated),
         config,
     )
-    spots = chase(net.spotter, frames, spots, place, last_place, moving.take(moving.mask), config)
+    spots = chase(net.spotter, frames, spots, place, last_place, moving.is_wanted, config)
     is_paused = state.is_moving & is_unchanged(state, left_behind, config)
     state = with_courses(with_network, moving, spots)
     return sighting_of(state, moving.mask, is_paused, scale, config), state
@@ -142,9 +142,9 @@ def admit(
     state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births: Births, has_lookout: bool
 ) -> Spots:
     """Describe the new points."""
-    if state is not None and not len(births.slots):
+    if state is not None and not births.any_born:
         return state
-    new = Selection(births.born, births.slots)
+    new = select(births.born)
     looks = windows.describe(image, new.take(xy))
     looks = looks.map(lambda x: new.put(x.new_zeros(len(xy), *x.shape[1:]), x))
     never = torch.zeros_like(births.born)

@@ -7,7 +7,6 @@ The first look always keeps its share, which bounds the drift.
 
 from dataclasses import replace
 from math import isqrt
-from operator import itemgetter
 
 import torch
 import torch.nn.functional as F
@@ -19,7 +18,7 @@ from retracker.models import ops
 from retracker.models.memory import emptied
 from retracker.models.network import visible_probability
 from retracker.stages.frame import Births
-from retracker.stages.selection import Selection, batches, select, wait_for_slots
+from retracker.stages.selection import RareWork, Selection, select
 from retracker.stages.turning.settings import TurningConfig
 from retracker.stages.turning.state import Looks, Turns
 from retracker.stages.turning.steerer import Steerer, turned_offsets
@@ -38,13 +37,8 @@ def turn(
     network: TrackState,
     births: Births,
     config: TurningConfig,
-    *,
-    may_wait: bool = True,
 ) -> tuple[Turns | None, TrackState]:
-    """Estimate each point's angle in this frame, and give the network its templates for the next.
-
-    Unless the host ``may_wait`` to learn which points are lost, a GPU searches for all of them.
-    """
+    """Estimate each point's angle in this frame, and give the network its templates for the next."""
     if steerer is None or not config.enabled:
         return None, network
     state = admit(steerer, state, network, births)
@@ -65,14 +59,14 @@ def turn(
         fits = fit_of_angles(steerer, turns, chosen.take(look), chosen.take(cosines), chosen.take(in_doubt))
         turns = estimate_angles(turns, fits, probability, config)
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
-        turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config, may_wait=may_wait)
+        turns, xy = search(steerer, features, turns, xy, chosen.is_wanted, config)
         turned = at_angles(steerer, blend(turns, config), turns.belief.argmax(-1))
     return forget(with_turns(state, chosen, turns), with_templates(network, chosen, turned, xy), config)
 
 
 def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Births) -> Turns:
     """New points are upright, and have only their first look."""
-    if state is not None and not len(births.slots):
+    if state is not None and not births.any_born:
         return state
     first = (*(template[0].float() for template in network.templates), network.token[0, :, None].float())
     with torch.autocast(first[0].device.type, enabled=False):
@@ -181,8 +175,6 @@ def search(
     xy: Float[Tensor, "n 2"],
     allowed: Bool[Tensor, " n"],
     config: TurningConfig,
-    *,
-    may_wait: bool = True,
 ) -> tuple[Turns, Float[Tensor, "n 2"]]:
     """Move lost points that are known to turn to the best place that they can have reached, at any angle.
 
@@ -193,17 +185,14 @@ def search(
     if select(is_due).is_empty:
         return turns, xy
     wanted = allowed & is_due & inside(xy, (features.height, features.width))
-    slots = wait_for_slots(wanted)[0] if may_wait else select(wanted).computed
     map_size = steerer.maps[steerer.first_level][0].numel()
-    for batch in batches(slots, max(1, SEARCHED_AT_ONCE // map_size)):
-        looks = blend(turns.map(itemgetter(batch)), config)
-        reach = config.search_speed * turns.lost_frames[batch]
-        found, angle = best_places(steerer, features, looks, xy[batch], reach, config)
+    for part in select(wanted, RareWork.TURNED_SEARCH).parts(max(1, SEARCHED_AT_ONCE // map_size)):
+        lost = turns.map(part.take)
+        reach = config.search_speed * lost.lost_frames
+        found, angle = best_places(steerer, features, blend(lost, config), part.take(xy), reach, config)
         belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
-        is_wanted = wanted[batch, None]
-        belief = belief.where(is_wanted, turns.belief[batch])
-        turns = replace(turns, belief=turns.belief.index_copy(0, batch, belief))
-        xy = xy.index_copy(0, batch, found.where(is_wanted, xy[batch]))
+        turns = replace(turns, belief=part.put(turns.belief, belief))
+        xy = part.put(xy, found)
     return turns, xy
 
 

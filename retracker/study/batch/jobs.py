@@ -15,9 +15,9 @@ import torch
 
 from retracker import host, shell
 from retracker.media.sources import Window
+from retracker.memory import FUSED_POSITION_BYTES, free_memory
 from retracker.shell import Stop
 from retracker.study.results.inputs import Video, is_live
-from retracker.tracking.memory import FUSED_POSITION_BYTES, free_memory
 
 # What a job takes at its peak, rounded up: the program and some hundred points, the copies of a frame, and
 # the tracks of 30 points with keyframes.

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-import torch
 from torch import nn
 
 from retracker import shell
@@ -58,7 +57,7 @@ class Batch:
 
     def track_all(self, stop: Stop) -> dict[int, Outcome]:
         """The outcomes of the videos that were begun, by their numbers."""
-        device = self.common_device()
+        device = net_device(self.model)
         num_jobs = self.args.jobs or jobs.default_num_jobs(self.videos, chosen_window(self.args), device)
         num_jobs = min(num_jobs, len(self.videos))
         if num_jobs > 1:
@@ -94,23 +93,6 @@ class Batch:
                 request = identified(request, name, args, self.model, source, *chosen_points(args, source))
             return workload_of(source, stages_left(request, name, is_checked=bool(args.check)))
         return Workload()
-
-    def common_device(self) -> torch.device:
-        """The model's device. It leaves the GPU if all videos have few points, to track them in jobs."""
-        args = self.args
-        is_open = args.device == "auto" and args.jobs is None and net_device(self.model).type != "cpu"
-        stays = detecting.has_detector(args) or any(is_live(video.where) for video in self.videos)
-        if is_open and len(self.videos) > 1 and not stays:
-            shell.move_to_faster_device(self.model, args, max(map(self.num_points, self.videos)))
-            if net_device(self.model).type == "cpu":  # a job of one thread would choose the GPU again
-                self.args = replace(args, device="cpu")
-        return net_device(self.model)
-
-    def num_points(self, video: Video) -> int:
-        """Remarks on its queries, and mistakes in them, are printed when its turn comes."""
-        with shell.quietly():
-            return chosen_points(self.args, video.open(chosen_window(self.args), None))[0].num_points
-        return 0
 
     def track(self, index: int, stop: Stop) -> Outcome:
         video, outcome = self.videos[index], Outcome("failed")

@@ -17,6 +17,7 @@ from retracker.media.sources import FrameSource, VideoFile, Window, open_frames
 from retracker.media.sparse_tracks import video_of, with_video
 from retracker.media.track_files import stored_frame_size
 from retracker.media.tracked_images import describe_images
+from retracker.memory import check_room, free_memory
 from retracker.results import SparseResult, TrackResult, read_tracks
 from retracker.results.review import contradicting_keyframes, doubtful_mask
 from retracker.shell import Stop, say
@@ -48,7 +49,6 @@ from retracker.study.results.result_files import (
 from retracker.tracking.cover import Cover
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.types import VideoTracks
 
@@ -96,8 +96,6 @@ def track_video(
         source = as_stored(args, source, name)
         queries, names = chosen_points(args, source)
         measuring.check_angles(args, names.points, queries.num_points)
-        if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
-            shell.move_to_faster_device(model, args, queries.num_points)
         request = request_of(args, video, source)
         if source.repeatable:
             request = identified(request, name, args, model, source, queries, names)

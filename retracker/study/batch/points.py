@@ -14,6 +14,7 @@ from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
 from retracker.media.track_formats import TRACK_FORMATS
+from retracker.memory import format_bytes, free_memory
 from retracker.progress import Stage
 from retracker.results import TrackResult, read_dense_tracks
 from retracker.study.batch import tables
@@ -21,7 +22,6 @@ from retracker.study.batch.options import TrackOptions
 from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal, RecordedTracker
 from retracker.tracking.keyframes import Keyframes, keyframes_of
-from retracker.tracking.memory import format_bytes, free_memory
 from retracker.tracking.names import Names
 from retracker.tracking.passes import passes_of, plan_passes
 from retracker.tracking.queries import parse_queries

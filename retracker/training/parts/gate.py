@@ -18,9 +18,9 @@ from retracker.devices import net_device
 from retracker.geometry.coords import rescale, scale_256
 from retracker.labelling.excerpts import ModelLabels
 from retracker.progress import with_progress
+from retracker.stages.encoding import tracking_size
 from retracker.stages.returns.gate import Attempt, Gate
 from retracker.stages.tracker import ReTracker
-from retracker.tracking.encoding import tracking_size
 from retracker.tracking.online import OnlineTracker
 from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.gaps import Episode, Gaps, unbroken

@@ -14,7 +14,7 @@ from retracker.devices import net_device
 from retracker.geometry.coords import rescale
 from retracker.metrics.tracks import SURE_PIXELS
 from retracker.models.refiner import Refiner
-from retracker.tracking.encoding import tracking_size
+from retracker.stages.encoding import tracking_size
 from retracker.tracking.online import OnlineTracker
 from retracker.training.parts.refiner.recording import Recording, Symmetry, record, replay
 from retracker.types import Estimate, TensorStruct, VideoSample
