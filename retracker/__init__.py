@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from retracker.tracking.cover import Cover
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
+    from retracker.tracking.several import BatchTracker
     from retracker.tracking.video import check, correct, track
     from retracker.types import Reason
 
@@ -47,6 +48,7 @@ __all__ = [
     "read_detector",
     "Detector",
     "Axes",
+    "BatchTracker",
     "Circle",
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
@@ -94,6 +96,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 _HOMES = MappingProxyType(
     {
         "Axes": "retracker.media.units",
+        "BatchTracker": "retracker.tracking.several",
         "Circle": "retracker.study.setup.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",

@@ -1,6 +1,7 @@
 """ReTracker behind the interface of CoTracker's predictors."""
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import torch
@@ -11,12 +12,13 @@ from torch import Tensor, nn
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
+from retracker.memory import check_room
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.clips import ClipTracker
-from retracker.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Dense, check_inside, parse_queries
+from retracker.tracking.several import all_or_error, by_size
 from retracker.tracking.video import track
 from retracker.types import Tracks
 
@@ -93,11 +95,10 @@ class CoTrackerPredictor(nn.Module):
         framed = [_FramedQueries(table, size) for table in tables]
         clips = video if _has_small_floats(video) else _as_uint8(video)
         at_once = POINTS_AT_ONCE if self.model.independent_points else None
-        results = [
-            track(self.model, clip, points.table, backward=backward_tracking, points_per_chunk=at_once)
-            for clip, points in zip(clips, framed, strict=True)
-        ]
-        return _batch(results, framed, video.device)
+        follow = partial(track, self.model, backward=backward_tracking, points_per_chunk=at_once)
+        jobs = [partial(follow, clip, points.table) for clip, points in zip(clips, framed, strict=True)]
+        outcomes = by_size(self.model, jobs, [size] * len(jobs), tables.shape[1])
+        return _batch(all_or_error(outcomes), framed, video.device)
 
 
 class CoTrackerOnlinePredictor(nn.Module):
@@ -178,9 +179,14 @@ class CoTrackerOnlinePredictor(nn.Module):
             expected = f"expected a chunk that begins by frame {self._num_frames}"
             raise ValueError(f"{expected}, got one from frame {self._start}")
         new_frames = self._scaled(video_chunk)[:, self._num_frames - self._start :]
-        for t, frames in enumerate(new_frames.unbind(1), self._num_frames):
-            for stream, frame in zip(self._streams, frames, strict=True):
+
+        def follow(stream: ClipTracker, frames: UInt8[Tensor, "T 3 H W"]) -> None:
+            for t, frame in enumerate(frames, self._num_frames):
                 stream.step(t, frame)
+
+        jobs = [partial(follow, *pair) for pair in zip(self._streams, new_frames, strict=True)]
+        sizes = [(new_frames.shape[-2], new_frames.shape[-1])] * len(jobs)
+        all_or_error(by_size(self.model, jobs, sizes, len(self._framed[0].table)))
         self._num_frames += new_frames.shape[1]
         self._start += self.step
         results = [stream.tracks(self._num_frames) for stream in self._streams]

@@ -2,37 +2,42 @@
 
 import warnings
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import fields, replace
+from functools import partial
 from pathlib import Path
-from typing import Any, overload
+from typing import Any, NamedTuple, overload
 from unicodedata import normalize
 
 import numpy as np
 import torch
 from torch import Tensor, nn
 
+from retracker.backends.slots import MOST_POINTS
 from retracker.defaults import usual_defaults
 from retracker.media.labels.queries import Labels
+from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window, open_frames
-from retracker.progress import progress_bar
+from retracker.memory import check_room
+from retracker.progress import progress_bar, with_progress
 from retracker.results import SparseResult, TrackResult
 from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
 from retracker.stages.dino.step import between_dino_keyframes
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.clips import ClipTracker, StageHook
 from retracker.tracking.cover import Cover
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes, keyframes_of, plan_correction
-from retracker.memory import check_room
 from retracker.tracking.names import Names
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import plan_passes
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.tracking.reading import Clip, Excerpt
+from retracker.tracking.several import are_videos, by_size, in_order, queries_of_each
 from retracker.tracking.way_back import with_doubt
 from retracker.types import Tracks, VideoTracks
 
@@ -40,6 +45,7 @@ __all__ = ["Clip", "ClipTracker", "check", "correct", "track"]
 
 FOLLOWING = 4  # frames on either side that follow a correction of a detector's result, as they do a keyframe
 LONG_S = 600  # a caller that is not told of progress is warned of longer work
+CALLER = 5  # of a warning: past ``_track_one``, ``track`` and its decorator
 
 
 class Finder(ABC):
@@ -88,8 +94,8 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     group_size: int | None = None,
     individuals: Sequence[str] | None = None,
     on_stages: StageHook | None = None,
-) -> TrackResult | SparseResult:
-    """Track points through a video.
+) -> TrackResult | SparseResult | list[Any]:
+    """Track points through a video, or through several.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. Behind a hard cut, points
     are hidden until they are confidently found again. The result's ``reason`` says why a point is hidden.
@@ -97,11 +103,13 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     Args:
         model: The network, as ``load`` returns it.
         video: A file, a folder or a pattern of images, an array, or a list or an iterator of frames: arrays
-            (3, H, W) or (H, W, 3), Pillow's images, or paths.
+            (3, H, W) or (H, W, 3), Pillow's images, or paths. A list of videos, or an array with five axes,
+            gives a list of results. One that fails has its error there, and is warned of.
         queries: One row (t, x, y) for each point: its frame, and its position there in raster pixels. It may
             also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
             ``Labels`` bring their names, animals and skeleton, and say which of them are predictions.
-            With a ``Cover``, points come and go, and the result is a ``SparseResult``.
+            With a ``Cover``, points come and go, and the result is a ``SparseResult``. Several videos take a
+            list with the queries of each, or the same for all.
         backward: Whether points are also tracked from their queries back to the start. An iterator's frames
             up to the last query are then kept in memory.
         image_size: The network works on about ``image_size ** 2`` pixels of each frame. None is the model's
@@ -135,36 +143,93 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
             that is not finite or not in the video, and tracks too large for memory.
         OSError: For an unreadable file.
     """
-    settings = image_size, group_size, subpixel, max_size, visible_threshold
-    tracker = OnlineTracker(model, *settings, config=config)
-    source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
+    new_tracker = partial(OnlineTracker, model, image_size, group_size, subpixel, max_size, visible_threshold)
+    tracker = new_tracker(config=config)  # mistakes in the settings are not those of one video
+    opened = partial(open_frames, window=WHOLE if max_frames is None else Window(end=max_frames), fps=fps)
+    options = _Options(backward, points_per_chunk, names, min_distance, individuals, on_stages)
+    if not are_videos(video):
+        return _track_one(Driver(tracker, opened(video), stop), queries, options, progress)
+    if on_stages is not None:
+        raise ValueError("on_stages: is for one video, since it is not told which a frame belongs to")
+
+    def track_one(source: FrameSource, own_queries: Any) -> TrackResult | SparseResult:
+        driver = Driver(new_tracker(config=config), source, stop)
+        return _track_one(
+            driver, own_queries, options, progress if callable(progress) else progress and False
+        )
+
+    videos = list(video)  # type: ignore[arg-type]
+    outcomes = _track_each(tracker.model, videos, queries_of_each(queries, len(videos)), opened, track_one)
+    return in_order(
+        with_progress(outcomes, "tracking", len(videos), "videos", always=True)
+        if progress is True
+        else outcomes
+    )
+
+
+class _Options(NamedTuple):
+    """The arguments of ``track`` that are for given queries."""
+
+    backward: bool
+    points_per_chunk: int | None
+    names: Sequence[str] | None
+    min_distance: float | int | None
+    individuals: Sequence[str] | None
+    on_stages: StageHook | None
+
+
+def _track_each(
+    model: ReTracker,
+    videos: list[Any],
+    queries: list[Any],
+    opened: Callable[[Any], FrameSource],
+    track_one: Callable[[FrameSource, Any], Any],
+) -> Iterator[tuple[int, Any]]:
+    """The number of each video, with its result or its error."""
+    indices, jobs, sizes, num_points = [], [], [], 0
+    for index, (video, own_queries) in enumerate(zip(videos, queries, strict=True)):
+        try:
+            source = opened(video)
+            size = source.size()
+            num_points = max(num_points, _num_points(own_queries, size))
+        except Exception as error:  # noqa: BLE001 -- one video must not end the others
+            yield index, error
+            continue
+        indices.append(index)
+        jobs.append(usual_defaults()(partial(track_one, source, own_queries)))
+        sizes.append(size)
+    for number, outcome in by_size(model, jobs, sizes, num_points):
+        yield indices[number], outcome
+
+
+def _num_points(queries: Any, size: Size) -> int:
+    """How many are tracked at once, at most. A detector has a network of its own, and fills a batch alone."""
     if isinstance(queries, Finder):
-        if on_stages is not None:
+        return MOST_POINTS
+    if isinstance(queries, Layout):
+        return queries.count(size)
+    if isinstance(queries, Cover):
+        return queries.num_points
+    return len(queries.queries if isinstance(queries, Labels) else queries)
+
+
+def _track_one(
+    driver: Driver, queries: Any, options: _Options, progress: Callable[[], None] | bool | None
+) -> TrackResult | SparseResult:
+    tracker, source = driver.tracker, driver.source
+    if isinstance(queries, Finder):
+        if options.on_stages is not None:
             raise ValueError("on_stages: a detector finds its points without the tracker's stages")
         with _reporting(progress, source.declared()) as report:
-            result = queries.find(model, source, report, stop, visible_threshold)
+            result = queries.find(tracker.model, source, report, driver.stop, tracker.visible_threshold)
         return _with_warning(queries, result, source)
     if isinstance(queries, Cover):
-        _refuse_for_cover(
-            backward=backward or None,
-            points_per_chunk=points_per_chunk,
-            names=names,
-            min_distance=min_distance,
-            individuals=individuals,
-            on_stages=on_stages,
-        )
-        steps = Driver(tracker, source, stop).cover(queries)
+        _refuse_for_cover(**options._asdict() | {"backward": options.backward or None})
+        steps = driver.cover(queries)
         with _reporting(progress, steps.total) as report:
             return steps.finish(report)
-    keyframes, about = _points_of(queries, source, names, individuals)
-    options = {
-        "backward": backward,
-        "min_distance": min_distance,
-        "names": about.points or (),
-        "on_stages": on_stages,
-    }
-    result = _track_keyframes(Driver(tracker, source, stop), keyframes, options, points_per_chunk, progress)
-    return about.given_to(result)
+    keyframes, about = _points_of(queries, source, options.names, options.individuals)
+    return about.given_to(_track_keyframes(driver, keyframes, options._replace(names=about.points), progress))
 
 
 def _refuse_for_cover(**options: object) -> None:
@@ -175,7 +240,7 @@ def _refuse_for_cover(**options: object) -> None:
 def _with_warning(finder: Finder, result: TrackResult, source: FrameSource) -> TrackResult:
     if sentence := finder.unfamiliar(result, source):
         advice = "Label the frames that retracker.propose chooses, and learn again."
-        warnings.warn(f"{source.where}: {sentence} {advice}", stacklevel=4)  # past the decorator
+        warnings.warn(f"{source.where}: {sentence} {advice}", stacklevel=CALLER)
     return result
 
 
@@ -199,20 +264,22 @@ def _points_of(
 
 
 def _track_keyframes(
-    driver: Driver,
-    keyframes: Keyframes,
-    options: dict[str, Any],
-    points_per_chunk: int | None,
-    progress: Callable[[], None] | bool | None,
+    driver: Driver, keyframes: Keyframes, options: _Options, progress: Callable[[], None] | bool | None
 ) -> TrackResult:
-    """``options`` are those of ``Driver.track``."""
-    backward, apart = options["backward"], options["min_distance"] is not None
+    backward, apart = options.backward, options.min_distance is not None
     passes = plan_passes(
-        driver.tracker, driver.source, keyframes, points_per_chunk, backward=backward, apart=apart
+        driver.tracker, driver.source, keyframes, options.points_per_chunk, backward=backward, apart=apart
     )
-    steps = driver.track(keyframes, passes, **options)
+    steps = driver.track(
+        keyframes,
+        passes,
+        backward=backward,
+        min_distance=options.min_distance,
+        names=options.names or (),
+        on_stages=options.on_stages,
+    )
     if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
+        warnings.warn(f"tracking {passes.summary}", stacklevel=CALLER)
     with _reporting(progress, steps.total) as report:
         return steps.finish(report)
 
