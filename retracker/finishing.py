@@ -25,6 +25,7 @@ from retracker.data.datamodule import StreamModule
 from retracker.heartbeat import note_phase
 from retracker.media.files import file_digest, write_text
 from retracker.stages.tracker import ReTracker, missing_stages
+from retracker.targets import with_hashed_targets
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import Preempted, without_announcements
 from retracker.training.identity import read_config, store_config, with_folders_by_key
@@ -111,7 +112,7 @@ def fingerprint(cfg: DictConfig, net: ReTracker) -> str:
     """A name for all that the tracker depends on: with other weights or settings its parts start anew."""
     whole = to_dict(cfg)
     text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), of_parts(whole)], default=str)
-    return hashlib.sha256(text.encode()).hexdigest()[:8]
+    return hashlib.sha256(with_hashed_targets(text).encode()).hexdigest()[:8]
 
 
 def of_parts(config: Mapping) -> dict[str, object]:

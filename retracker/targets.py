@@ -102,12 +102,21 @@ MOVED_TARGETS: Mapping[str, str] = MappingProxyType(
         "training.watchdog.Watchdog": "training.callbacks.Watchdog",
     }
 )
+# Rows of that table whose earlier path is in the names of stored folders, through a hash.
+HASHED_TARGETS = ("legacy.lookout.net.Lookout", "stages.redetection.gate.Gate")
 
 
 def current_target(target: str) -> str:
     """The present path of what a ``_target_`` names."""
     moved = MOVED_TARGETS.get(target.removeprefix(PACKAGE)) if target.startswith(PACKAGE) else None
     return PACKAGE + moved if moved else target
+
+
+def with_hashed_targets(text: str) -> str:
+    """A configuration's text as it is hashed: a net that has moved must not make it another one."""
+    for path in HASHED_TARGETS:
+        text = text.replace(PACKAGE + MOVED_TARGETS[path], PACKAGE + path)
+    return text
 
 
 def with_current_targets(config: Any) -> Any:

@@ -5,12 +5,14 @@ import re
 
 import pytest
 from omegaconf import OmegaConf
+from torch.nn import Identity
 
 import retracker
 from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.checkpoint import build_net, same_net
 from retracker.configuration import compose_config, config_dir, upgraded
+from retracker.finishing import fingerprint
 from retracker.stages.tracker import ReTracker
 from retracker.targets import MOVED_TARGETS, current_target, with_current_targets
 
@@ -45,6 +47,16 @@ def test_a_stored_network_builds_and_equals_the_one_with_present_paths():
     assert stored["_target_"] == "retracker.models.tracker.ReTracker"
     assert type(build_net(stored)) is ReTracker
     assert same_net(with_current_targets(stored), stored)
+
+
+def test_the_parts_of_a_run_keep_their_folder_though_lookout_and_gate_have_moved():
+    cfg, net = OmegaConf.create({"model": {}, "data": {}}), Identity()
+    stored = {
+        "lookout": {"_target_": "retracker.legacy.lookout.net.Lookout"},
+        "gate": {"_target_": "retracker.stages.redetection.gate.Gate"},
+    }
+    for net.config in (stored, with_current_targets(stored)):
+        assert fingerprint(cfg, net) == "312188c3"
 
 
 def test_a_saved_configuration_keeps_its_interpolations():
