@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.types import CellGrid, FeatureLevel
@@ -68,20 +68,34 @@ def vector(device: torch.device, *numbers: float | int) -> Float[Tensor, " n"]:
     return torch.tensor(numbers, dtype=torch.float32, device=device)
 
 
+@constant
+def integers(device: torch.device, *numbers: int) -> Int[Tensor, " n"]:
+    return torch.tensor(numbers, dtype=torch.long, device=device)
+
+
+@constant
+def indices(device: torch.device, start: int, stop: int) -> Int[Tensor, " n"]:
+    return torch.arange(start, stop, device=device)
+
+
+def clamped(cells: Int[Tensor, "*B 2"], rows: int, columns: int) -> Int[Tensor, "*B 2"]:
+    """The nearest (column, row) that a grid has."""
+    return cells.clamp(integers(cells.device, 0), integers(cells.device, columns - 1, rows - 1))
+
+
 def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B N C"]:
     """Bilinearly read a feature level at pixels ``xy``; beyond the map its border is repeated.
 
     What is read at NaN is NaN: torch's own backward pass on CPUs would take it for an index, and crash.
     """
     height, width = level.map.shape[-2:]
-    nowhere = xy.isnan()
-    known = xy.masked_fill(nowhere, 0.0)
-    cell = (known.float() - level.offset) / level.stride  # index of a cell; a cell's centre is a whole number
-    size = vector(xy.device, width, height)
-    grid = (2 * cell + 1) / size - 1
+    known = xy.nan_to_num() if torch.is_grad_enabled() else xy
+    # In half cells from the map's corner, then from -1 to 1.
+    halves = vector(xy.device, 1).addcdiv(known.float() - level.offset, vector(xy.device, level.stride / 2))
+    grid = vector(xy.device, -1).addcdiv(halves, vector(xy.device, width, height))
     values = _bilinear(level.map, grid[:, :, None].to(level.map.dtype))
     found = values.squeeze(-1).transpose(1, 2)  # B C N 1 -> B N C
-    return found.masked_fill(nowhere.any(-1, keepdim=True), torch.nan)
+    return found.masked_fill(xy.isnan().any(-1, keepdim=True), torch.nan)
 
 
 def sample_image(image: Float[Tensor, "B C H W"], xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B N C"]:
@@ -89,11 +103,15 @@ def sample_image(image: Float[Tensor, "B C H W"], xy: Float[Tensor, "B N 2"]) ->
     return sample(FeatureLevel(map=image, stride=1.0, offset=0.5), xy)
 
 
-def read_image(image: Float[Tensor, "H W"], xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B"]:
-    """As ``sample_image`` with fewer operators: NaN reads the border, and must not be differentiated."""
-    height, width = image.shape
+def read_image(image: Float[Tensor, "*C H W"], xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "..."]:
+    """As ``sample_image`` with fewer operators: NaN reads the border, and must not be differentiated.
+
+    Channels, if there are any, come first in the result, too.
+    """
+    *channels, height, width = image.shape
     grid = torch.addcmul(vector(xy.device, -1), xy, vector(xy.device, 2 / width, 2 / height))
-    return _bilinear(image[None, None], grid.reshape(1, 1, -1, 2)).view(xy.shape[:-1])
+    values = _bilinear(image.reshape(1, -1, height, width), grid.reshape(1, 1, -1, 2))
+    return values.view((*channels, *xy.shape[:-1]))
 
 
 def _bilinear(maps: Float[Tensor, "B C H W"], grid: Float[Tensor, "B h w 2"]) -> Float[Tensor, "B C h w"]:
@@ -102,16 +120,16 @@ def _bilinear(maps: Float[Tensor, "B C H W"], grid: Float[Tensor, "B h w 2"]) ->
 
 
 @constant
-def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:
-    """The (x, y) offsets, in cells and row by row, of a square patch of ``2 * radius + 1`` cells a side."""
-    steps = torch.arange(-radius, radius + 1, device=device, dtype=torch.float32)
+def patch_offsets(radius: int, device: torch.device, stride: float = 1.0) -> Float[Tensor, "P 2"]:
+    """The (x, y) offsets, row by row, of a square patch of ``2 * radius + 1`` cells of a ``stride``."""
+    steps = torch.arange(-radius, radius + 1, device=device, dtype=torch.float32) * stride
     y, x = torch.meshgrid(steps, steps, indexing="ij")
     return torch.stack([x, y], dim=-1).reshape(-1, 2)
 
 
 def sample_patches(level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int) -> Float[Tensor, "B N P C"]:
     """Read a square patch of cells, one cell apart, centred on each of the pixels ``xy``."""
-    around = xy[:, :, None] + patch_offsets(radius, xy.device) * level.stride  # B N P 2
+    around = xy[:, :, None] + patch_offsets(radius, xy.device, level.stride)  # B N P 2
     return sample(level, around.flatten(1, 2)).unflatten(1, around.shape[1:3])
 
 
@@ -125,13 +143,13 @@ def windows(
     """
     cell = (xy.float() - level.offset) / level.stride
     corner = cell.floor()
-    steps = torch.arange(-radius, radius + 2, device=xy.device)
-    column, row = (corner.long()[..., None] + steps).unbind(-2)  # B N side
     height, width = level.map.shape[-2:]
-    place = row.clamp(0, height - 1)[..., None] * width + column.clamp(0, width - 1)[..., None, :]
-    frame = torch.arange(len(xy), device=xy.device)[:, None, None, None] * (height * width)
+    steps = indices(xy.device, -radius, radius + 2)[:, None]
+    column, row = clamped(corner.long()[:, :, None] + steps, height, width).unbind(-1)  # B N side
+    row = row.add(indices(xy.device, 0, len(xy))[:, None, None], alpha=height)  # of all frames' rows
+    place = column[..., None, :].add(row[..., None], alpha=width)
     cells = level.map.permute(0, 2, 3, 1).flatten(0, 2)  # of channels-last maps a view
-    found = cells.index_select(0, (place + frame).flatten())
+    found = cells.index_select(0, place.flatten())
     return found.unflatten(0, place.shape), cell - corner
 
 
@@ -167,11 +185,14 @@ def cell_centres(grid: CellGrid, device: torch.device) -> Float[Tensor, "K 2"]:
 
 def cell_index(grid: CellGrid, xy: Float[Tensor, "*B 2"]) -> tuple[Tensor, Bool[Tensor, "*B"]]:
     """The cell nearest to each point (``Int[*B]``, row by row), and whether the point is in the grid."""
-    cell = ((xy - grid.offset) / grid.stride).round().long()
-    limit = vector(xy.device, grid.columns, grid.rows).long()
-    inside = ((cell >= 0) & (cell < limit)).all(-1)
-    column, row = torch.minimum(cell.clamp(min=0), limit - 1).unbind(-1)
-    return row * grid.columns + column, inside
+    return nearest_index(grid, ((xy - grid.offset) / grid.stride).round().long())
+
+
+def nearest_index(grid: CellGrid, cells: Int[Tensor, "*B 2"]) -> tuple[Int[Tensor, "*B"], Bool[Tensor, "*B"]]:
+    """As ``cell_index``, for cells by their (column, row)."""
+    nearest = clamped(cells, grid.rows, grid.columns)
+    column, row = nearest.unbind(-1)
+    return column.add(row, alpha=grid.columns), (nearest == cells).all(-1)
 
 
 def grid_of(level: FeatureLevel, height: int, width: int) -> CellGrid:

@@ -6,6 +6,7 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
+from retracker.geometry.coords import integers
 from retracker.models import ops
 from retracker.types import FeatureLevel, FeaturePyramid, TemporalMemory
 
@@ -68,7 +69,7 @@ class Memory(nn.Module):
         """Store what lies at ``xy`` (px) for points whose ``sure`` (in [0, 1]) exceeds the threshold."""
         assert features.matching is not None
         keep = sure > self.write_threshold
-        period = self.period ** torch.arange(self.size, device=keep.device)
+        period = integers(keep.device, *(self.period**slot for slot in range(self.size)))
         moves = keep[..., None] & (memory.written[..., None] % period == 0)
         patches = tuple(
             self.push(ring, level, xy, radius, moves)

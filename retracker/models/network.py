@@ -361,7 +361,8 @@ def as_in_later_frames(state: TrackState, features: FeaturePyramid) -> TrackStat
 
 def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:
     """The probability that a point is visible and close to where it was found."""
-    return probability(found.certainty) * (1 - probability(found.occlusion))
+    certain, occluded = probability(torch.stack([found.certainty, found.occlusion]))
+    return certain * (1 - occluded)
 
 
 def expected(state: TrackState, grid: CellGrid, config: RedetectionConfig) -> Estimate:

@@ -9,6 +9,7 @@ float32 keeps the order of its sums, and with it the tracks of released weights 
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import torch
 import torch.nn.functional as F
@@ -17,7 +18,14 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.geometry import coords
-from retracker.geometry.coords import cell_centres, interpolate_windows, patch_offsets, vector, windows
+from retracker.geometry.coords import (
+    cell_centres,
+    indices,
+    interpolate_windows,
+    patch_offsets,
+    vector,
+    windows,
+)
 from retracker.models.dispatch import operator
 from retracker.types import CellGrid, Estimate, FeatureLevel
 
@@ -173,7 +181,7 @@ def attend_to_past(
     dtype = past_keys.dtype  # named in the sums, or a GPU's autocast makes their gradients float32
     q, k, v = (x.to(dtype).unflatten(-1, past_keys.shape[-2:])[:, :, None] for x in (query, key, value))
     q = q * q.shape[-1] ** -0.5
-    past = (q * past_keys).sum(-1, dtype=dtype).masked_fill(~filled[..., None], float("-inf"))  # B N F h
+    past = (q * past_keys).sum(-1, dtype=dtype).where(filled[..., None], -torch.inf)  # B N F h
     weight = torch.cat([(q * k).sum(-1, dtype=dtype), past], dim=2).float().softmax(2)
     weight = weight.to(dtype)[..., None]
     recalled = (weight[:, :, 1:] * past_values).sum(2, keepdim=True, dtype=dtype)
@@ -197,15 +205,13 @@ def best_cell(
 
     The position, in pixels, is the expectation under the soft-max of the cells within ``window`` of the best.
     """
-    best = scores.argmax(-1)
-    cell = torch.stack([best % grid.columns, best // grid.columns], dim=-1)  # B N 2, (column, row)
-    around = cell[:, :, None] + patch_offsets(window, scores.device).long()  # B N P 2
-    limit = vector(scores.device, grid.columns, grid.rows).long()
-    inside = ((around >= 0) & (around < limit)).all(-1)
-    column, row = torch.minimum(around.clamp(min=0), limit - 1).unbind(-1)
-    near = scores.gather(-1, row * grid.columns + column).masked_fill(~inside, float("-inf"))
-    xy = (near.softmax(-1)[..., None] * (around * grid.stride + grid.offset)).sum(-2)
-    return xy, scores.amax(-1), scores.logsumexp(-1)
+    highest, best = scores.max(-1)
+    cells = cell_centres(replace(grid, stride=1.0, offset=0.0), scores.device)  # (column, row)
+    around = cells[best][:, :, None] + patch_offsets(window, scores.device)  # B N P 2
+    index, inside = coords.nearest_index(grid, around.long())
+    near = scores.gather(-1, index).where(inside, -torch.inf)
+    xy = (near.softmax(-1)[..., None] * cell_centres(grid, scores.device)[index]).sum(-2)
+    return xy, highest, scores.logsumexp(-1)
 
 
 @operator
@@ -213,10 +219,11 @@ def best_cell_near(
     scores: Float[Tensor, "B N K"], grid: CellGrid, xy: Float[Tensor, "B N 2"], scale: float
 ) -> Int[Tensor, "B N"]:
     """The index of each point's best cell under a Student's t prior of ``scale`` pixels around ``xy``."""
-    centres = cell_centres(grid, scores.device)
-    dx = (centres[: grid.columns, 0] - xy[..., :1]) / scale
-    dy = (centres[:: grid.columns, 1] - xy[..., 1:]) / scale
-    spread = ((1 + dx * dx)[..., None, :] + (dy * dy)[..., None]).flatten(-2)
+    side = max(grid.rows, grid.columns)
+    # The cells on the diagonal of a square grid have the x of every column, and the y of every row.
+    diagonal = cell_centres(replace(grid, rows=side, columns=side), scores.device)[:: side + 1]
+    across, down = ((diagonal - xy[..., None, :]) / scale).square().unbind(-1)
+    spread = ((1 + across[..., None, : grid.columns]) + down[..., : grid.rows, None]).flatten(-2)
     return scores.sub(spread.log(), alpha=2).argmax(-1)
 
 
@@ -229,19 +236,19 @@ def best_cells_in_rings(
     The rings reach ``inner`` cells along each axis, ``outer`` cells, and everywhere; the last two score 0 at
     least. Where the first two leave the grid, its border stands in.
     """
-    cell = ((xy - grid.offset) / grid.stride).round().nan_to_num()
-    last = vector(xy.device, grid.columns - 1, grid.rows - 1)
+    cell = ((xy - grid.offset) / grid.stride).round().nan_to_num()[..., None, :]
+    limits = vector(xy.device, 0), vector(xy.device, grid.columns - 1, grid.rows - 1)
+    steps = indices(xy.device, 0, max(grid.rows, grid.columns))[:, None]
 
     def square(centre: Tensor, reach: int) -> Bool[Tensor, "B N K"]:
-        low, high = ((centre + step).clamp(min=0).minimum(last)[..., None] for step in (-reach, reach))
-        index = torch.arange(max(grid.rows, grid.columns), device=xy.device)
-        across, down = ((index >= low) & (index <= high)).unbind(-2)
+        low, high = (centre + vector(xy.device, -reach, reach)[:, None]).clamp(*limits).split(1, dim=-2)
+        across, down = (steps.clamp(low, high) == steps).unbind(-1)
         return (down[..., : grid.rows, None] & across[..., None, : grid.columns]).flatten(-2)
 
     is_near = square(cell, outer)
-    is_own = square(cell.clamp(min=0).minimum(last), inner) & is_near
-    own = scores.masked_fill(~is_own, -torch.inf).amax(-1)
-    near = scores.masked_fill(is_own | ~is_near, 0.0).amax(-1)
+    is_own = square(cell.clamp(*limits), inner) & is_near
+    own = scores.where(is_own, -torch.inf).amax(-1)
+    near = scores.where(is_near ^ is_own, 0.0).amax(-1)
     far, index = scores.masked_fill(is_near, 0.0).max(-1)
     return torch.stack([own, near, far], dim=-1), index
 
@@ -295,7 +302,7 @@ def peak_features(
     """
     standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=epsilon)
     peaked = (sharpness * standard).softmax(-1)
-    return torch.cat([gains[0] * standard, gains[1] * peaked], dim=-1).flatten(2)
+    return (torch.stack([standard, peaked], dim=-2) * vector(scores.device, *gains)[:, None]).flatten(2)
 
 
 @operator
@@ -326,7 +333,7 @@ def corrected(estimate: Estimate, change: Float[Tensor, "B N 4"], stride: float)
 
 
 @operator
-def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
+def probability(logit: Float[Tensor, "*B N"]) -> Float[Tensor, "*B N"]:
     """The sigmoid, rounded alike for all points: CPUs use other code for what does not fill their vectors."""
     count = logit.shape[-1]
     return F.pad(logit, (0, -count % VECTOR)).sigmoid()[..., :count]
@@ -359,5 +366,5 @@ def fourier(x: Float[Tensor, "*B A"], num_bands: int, reach: float) -> Float[Ten
 def shift(ring: Tensor, new: Tensor, moves: Bool[Tensor, "B N M"]) -> Tensor:
     """Let slot 0 take ``new`` and every slot m take slot m - 1, where ``moves``; others stay. (B N M ...)"""
     both = torch.cat([new[:, :, None], ring], dim=2).flatten(0, 2)
-    slots = torch.arange(len(both), device=ring.device).view(*ring.shape[:2], ring.shape[2] + 1)[..., 1:]
-    return both.index_select(0, (slots - moves.long()).flatten()).view(ring.shape)  # faster than torch.where
+    slots = indices(ring.device, 0, len(both)).view(*ring.shape[:2], ring.shape[2] + 1)[..., 1:]
+    return both.index_select(0, slots.add(moves, alpha=-1).flatten()).view(ring.shape)  # faster than where

@@ -90,7 +90,7 @@ class Refiner(nn.Module):
         """Semi-dense flow: where the pixels around the query are now, in px from the point itself."""
         if self.spread is None:
             return {}
-        offsets = patch_offsets(self.template_radius, token.device) * level.stride
+        offsets = patch_offsets(self.template_radius, token.device, level.stride)
         with full_precision(token):
             change = self.spread(token.float()).unflatten(-1, (-1, 2)) * level.stride
         return {"dense": offsets + change, "dense_offsets": offsets}

@@ -12,11 +12,12 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import constant, read_image, sample_image, vector
+from retracker.geometry.coords import clamped, constant, read_image, vector
 from retracker.models.dispatch import operator
 
 SCHARR = (3 / 32, 10 / 32)  # weights of the central differences beside a pixel, and of its own
 BINOMIAL = (1.0, 4.0, 6.0, 4.0, 1.0)  # smooths an image before it is halved (Burt & Adelson 1983)
+LEAST_WEIGHT = 1e-30  # only keeps a fit without any support from dividing by zero; it is zero then
 
 
 class PatchWindow(NamedTuple):
@@ -47,8 +48,8 @@ class FlowSolver(NamedTuple):
 @operator
 def luma(image: UInt8[Tensor, "3 H W"], weights: tuple[float, float, float]) -> Float[Tensor, "H W"]:
     """The weighted sum of red, green and blue."""
-    red, green, blue = image.float()
-    return weights[0] * red + weights[1] * green + weights[2] * blue
+    red, green, blue = image
+    return (weights[0] * red).add(green, alpha=weights[1]).add(blue, alpha=weights[2])
 
 
 @operator
@@ -95,20 +96,32 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
     """
     weights = F.normalize(window.weights * (solver[:, 6] != 0), p=1)
     at_start = seen = read_patches(image, xy, affine, window)
-    identity = vector(xy.device, 1, 0, 0, 1).view(2, 2)
-    bounds = 2 * [limits.shift] + 4 * [limits.turn]
-    most = vector(xy.device, *bounds)
-    least = vector(xy.device, *(-bound for bound in bounds))
+    entries, identity, least, most = step_layout(limits, xy.device)
+    warp = torch.cat([affine, xy[..., None]], dim=-1)
     for _ in range(rounds):
         # The patch would have to move by this change to look as the image does, so the image moves back.
         change = (solver * seen[:, None]).sum(-1)
-        change = change[:, :6] / change[:, 6:].clamp(min=limits.min_gain)
-        shift, turn = change.clamp(least, most).split([2, 4], dim=1)
-        affine = (affine[..., None] * inverse(identity + turn.unflatten(1, (2, 2)))[:, None]).sum(-2)
-        xy = xy - (affine * shift[:, None]).sum(-1)
+        gain = change[:, 6:, None].clamp(min=limits.min_gain)
+        step = identity.addcdiv(change[:, entries], gain).clamp(least, most)
+        cofactors = torch.linalg.cross(step[:, :3], step[:, 1:])  # the last of them is the determinant
+        warp = (warp[:, :, None] * (cofactors / cofactors[:, 2:, 2:])[:, None]).sum(-1)
+        xy, affine = warp[..., 2], warp[..., :2]
         seen = read_patches(image, xy, affine, window)
     before, after = cross_correlation(torch.stack([at_start, seen]), values, weights)
     return xy, affine, before, after
+
+
+@constant
+def step_layout(limits: StepLimits, device: torch.device) -> tuple[Tensor, ...]:
+    """A step as a 3 x 3 matrix: which row of the solver changes each entry, the identity, and the bounds.
+
+    Its rows come in the order 1, 2, 0, 1, so that the cross products of neighbours are its cofactors.
+    """
+    rows = torch.tensor([1, 2, 0, 1], device=device)
+    entries = torch.tensor([[2, 3, 0], [4, 5, 1], [6, 6, 6]], device=device)[rows]
+    identity = torch.eye(3, dtype=torch.float32, device=device)[rows]
+    reach = vector(device, *2 * [limits.shift], *4 * [limits.turn], 0)[entries]
+    return entries, identity, identity - reach, identity + reach
 
 
 @operator
@@ -167,7 +180,7 @@ def refine_motion(
 @operator
 def sample_masks(masks: Float[Tensor, "N rows columns"], xy: Float[Tensor, "K 2"]) -> Float[Tensor, "N K"]:
     """Bilinearly read every mask at the same places, in cells from its corner; the border repeats."""
-    return sample_image(masks[None], xy[None])[0].T
+    return read_image(masks, xy)
 
 
 @operator
@@ -185,35 +198,47 @@ def fit_affine_flow(
     Iteratively reweighted least squares from ``start`` on, with one round for each scale of the residuals.
     A cell at a distance of 1 from the point counts a quarter. Residuals are squared, in the flow's unit.
     """
-    nearness = (1 + (cells - points[:, None]).square().sum(-1)) ** -2
-    basis = F.pad(cells, (1, 0), value=1.0)
-    products = basis[..., None] * torch.cat([basis, flow], dim=1)[:, None]
-    near_support = support * nearness
+    device = points.device
+    known = F.pad(torch.cat([cells.T, flow.T]), (0, 0, 1, 0), value=1.0)  # 1, x, y and the flow: 5 K
+    # Each cell's term of the normal equations, 3 5 K. The ridge holds the linear part back.
+    terms = diagonal(device, 0, ridge, ridge)[..., None].addcmul(known[:3, None], known)
+    near_support = support * falloff(torch.hypot(*(known[1:3] - points[..., None]).unbind(1)), 1.0)
+    floor = diagonal(device, LEAST_WEIGHT, LEAST_WEIGHT, LEAST_WEIGHT)[..., None]
+    unknowns = diagonal(device, -1, -1, -1).expand(len(points), -1, -1)
 
-    def residuals(affine: Float[Tensor, "N 2 3"]) -> Float[Tensor, "N K"]:
-        return ((affine[:, None] * basis[:, None]).sum(-1) - flow).square().sum(-1)
+    def errors(affine: Float[Tensor, "N 2 3"]) -> Float[Tensor, "N K"]:
+        offset, along_x, along_y = affine.split(1, dim=-1)
+        error = (offset - known[3:]).addcmul(along_x, known[1]).addcmul(along_y, known[2])
+        return torch.hypot(*error.unbind(1))
 
     affine = start
     for scale in scales:
-        weights = near_support * (1 + residuals(affine) / scale**2) ** -2  # Geman-McClure
-        affine = affine_fit((weights[..., None, None] * products).sum(1), ridge)
-    return affine, residuals(affine)
+        weights = near_support * falloff(errors(affine), scale)
+        equations = floor.addcmul(weights[:, None, None], terms).sum(-1)
+        affine = eliminate(torch.cat([equations, unknowns], dim=1), 3).mT
+    return affine, errors(affine).square()
 
 
-def affine_fit(sums: Float[Tensor, "N 3 5"], ridge: float) -> Float[Tensor, "N 2 3"]:
-    """Least squares, from the weighted sums of (1, x, y) times (1, x, y, flow); zero without any weight.
+def falloff(distance: Float[Tensor, "N K"], scale: float) -> Float[Tensor, "N K"]:
+    """The weights of Geman and McClure: 1 at no distance, and a quarter at ``scale``."""
+    return vector(distance.device, 1).addcmul(distance, distance, value=scale**-2) ** -2
 
-    The ``ridge`` holds the linear part back.
+
+@constant
+def diagonal(device: torch.device, *numbers: float | int) -> Float[Tensor, "3 5"]:
+    """Normal equations with these numbers on the diagonal, and zeros as their two right-hand sides."""
+    return F.pad(vector(device, *numbers).diag(), (0, 2))
+
+
+def eliminate(blocks: Float[Tensor, "N R C"], size: int) -> Float[Tensor, "N r c"]:
+    """``D - C @ inverse(A) @ B`` of ``[[A, B], [C, D]]``, with a positive definite A of ``size`` rows.
+
+    Gaussian elimination without pivoting. Unlike torch's solvers, a compiler can fuse it.
     """
-    moments = sums / sums[:, :1, :1].clamp(min=1e-20)
-    mean = moments[:, 0, 1:]
-    mean_cell, mean_flow = mean.split(2, dim=1)
-    covariances = moments[:, 1:, 1:].addcmul(mean_cell[..., None], mean[:, None], value=-1)
-    spread, covariance = covariances.mT.split(2, dim=1)
-    damped = spread + vector(sums.device, ridge, 0, 0, ridge).view(2, 2)
-    linear = (covariance[..., None] * inverse(damped)[:, None]).sum(-2)
-    offset = mean_flow - (linear * mean_cell[:, None]).sum(-1)
-    return torch.cat([offset[..., None], linear], dim=-1)
+    for _ in range(size):
+        pivot_row = blocks[:, :1, 1:] / blocks[:, :1, :1]
+        blocks = blocks[:, 1:, 1:].addcmul(blocks[:, 1:, :1], pivot_row, value=-1)
+    return blocks
 
 
 @operator
@@ -226,8 +251,8 @@ def read_circles(
     """The nearest pixel in each direction on a circle around each centre; the border repeats."""
     height, width = image.shape[:2]
     places = centres[..., None, :] + radius[..., None, None] * directions
-    columns, rows = places.long().unbind(-1)
-    return image[rows.clamp(0, height - 1), columns.clamp(0, width - 1)].float()
+    columns, rows = clamped(places.long(), height, width).unbind(-1)
+    return image[rows, columns].float()
 
 
 @operator
@@ -253,7 +278,7 @@ def stands_out(
     axis = (contrast / contrast.norm(dim=-1, keepdim=True).clamp(min=1))[..., None, :]
     inside = (core * axis).sum(-1)
     outside = (rim * axis).sum(-1).topk(1 + spared).values[..., -1]
-    return (inside.mean(-1) + inside.amin(-1)) / 2 - outside
+    return inside.mean(-1).lerp(inside.amin(-1), 0.5) - outside
 
 
 @operator
@@ -264,12 +289,16 @@ def crop_cells(
 
     A cell is the mean of four bilinear samples. Both are whole numbers, as in an image of bytes.
     """
-    steps = (torch.arange(2 * side, device=centres.device) + 0.5 - side) / 2
-    offsets = torch.stack(torch.meshgrid(steps, steps, indexing="xy"), dim=-1)
-    places = centres[:, None, None] + cell[:, None, None, None] * offsets  # N 2S 2S 2
-    samples = sample_image(image.permute(2, 0, 1)[None].float(), places.reshape(1, -1, 2))
-    samples = samples.reshape(len(centres), 2 * side, 2 * side, 3).permute(0, 3, 1, 2)
+    places = centres[:, None, None].addcmul(cell[:, None, None, None], half_cells(side, centres.device))
+    samples = read_image(image.permute(2, 0, 1).float(), places).transpose(0, 1)
     return (F.avg_pool2d(samples.round(), 2) + 0.5).floor()
+
+
+@constant
+def half_cells(side: int, device: torch.device) -> Float[Tensor, "2S 2S 2"]:
+    """The centres of the quarters of a window's cells, in cells from its centre."""
+    steps = (torch.arange(2 * side, dtype=torch.float32, device=device) + 0.5 - side) / 2
+    return torch.stack(torch.meshgrid(steps, steps, indexing="xy"), dim=-1)
 
 
 @operator
@@ -289,13 +318,13 @@ def colour_planes(
     differences = torch.stack([after - colour, before - colour, after - before], dim=1)  # N 3 3 S S
     differences = differences * gains[..., None, None, None]
     along = (differences * axis).sum(2)
-    across = (differences - along[:, :, None] * axis).square().sum(2).sqrt()
+    across = differences.addcmul(along[:, :, None], axis, value=-1).square().sum(2).sqrt()
     return torch.cat([along, across], dim=1).asinh()
 
 
 def smooth(image: Float[Tensor, "H W"], taps: tuple[float, ...], stride: int) -> Float[Tensor, "h w"]:
     """Weighted means along rows and columns. It is no convolution, which GPUs compute with fewer digits."""
-    weights = vector(image.device, *taps) / sum(taps)
+    weights = vector(image.device, *(tap / sum(taps) for tap in taps))
     across = (image.unfold(1, len(taps), stride) * weights).sum(-1)
     return (across.unfold(0, len(taps), stride) * weights).sum(-1)
 
@@ -314,13 +343,14 @@ def mirrored_indices(length: int, border: int, device: torch.device) -> Int[Tens
 
 
 def cross_correlation(
-    seen: Float[Tensor, "*B N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, "N P"]
-) -> Float[Tensor, "*B N"]:
+    seen: Float[Tensor, "B N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, "N P"]
+) -> Float[Tensor, "B N"]:
     """Weighted and normalised, from -1 to 1; ``centred`` has a weighted mean of zero."""
     seen = seen - (weights * seen).sum(-1, keepdim=True)
-    weighted = weights * seen
-    energies = (weighted * seen).sum(-1) * (weights * centred**2).sum(-1)
-    return (weighted * centred).sum(-1) / (energies + 1e-6).sqrt()
+    patches = torch.cat([seen, centred[None]]) * weights.sqrt()
+    lengths = patches.norm(dim=-1)
+    scale = (lengths[:-1] * lengths[-1]).hypot(vector(seen.device, 1e-3))  # never zero
+    return (patches[:-1] * patches[-1]).sum(-1) / scale
 
 
 def read_windows(

@@ -67,8 +67,7 @@ def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     """Of the discs that hold each point, the one that stands out most."""
     radius, offset = discs(xy.device)
     centres = xy[:, None] - offset  # N D 2
-    core = circle(image, centres, CORE * radius, step=2)
-    rim = circle(image, centres, RIM * radius)
+    core, rim = core_and_rim(image, centres, radius)
     colour = core.mean(-2)
     contrast = colour - rim.mean(-2)
     isolation = ops.stands_out(core, rim, contrast, TOUCHING)
@@ -86,8 +85,7 @@ def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
 
 def presence(image: Colours, centres: Float[Tensor, "N 2"], looks: SpotLooks) -> Float[Tensor, " N"]:
     """How much of each spot is at ``centres``: 1 as at its query, 0 or less on even ground."""
-    core = circle(image, centres, CORE * looks.radius, step=2)
-    rim = circle(image, centres, RIM * looks.radius)
+    core, rim = core_and_rim(image, centres, looks.radius)
     return ops.stands_out(core, rim, looks.contrast, TOUCHING) / looks.isolation.clamp(min=1)
 
 
@@ -118,11 +116,20 @@ def camera_motion(flow: GridFlow) -> Float[Tensor, "2"]:
     return motion.nanmedian(0).values.nan_to_num()
 
 
+def core_and_rim(
+    image: Colours, centres: Float[Tensor, "*N 2"], radius: Float[Tensor, "..."]
+) -> tuple[Float[Tensor, "*N I 3"], Float[Tensor, "*N O 3"]]:
+    """The pixels inside discs, in every other direction, and those just outside them."""
+    radii = radius[..., None] * vector(centres.device, CORE, RIM)
+    core, rim = circle(image, centres[..., None, :], radii).unbind(-3)
+    return core[..., ::2, :], rim
+
+
 def circle(
-    image: Colours, centres: Float[Tensor, "*N 2"], radius: Float[Tensor, "..."], step: int = 1
+    image: Colours, centres: Float[Tensor, "*N 2"], radius: Float[Tensor, "..."]
 ) -> Float[Tensor, "*N P 3"]:
-    """The pixels in every ``step``-th direction on a circle around each centre; the border repeats."""
-    return ops.read_circles(image, centres, radius, directions(centres.device)[::step])
+    """The pixels in every direction on a circle around each centre; the border repeats."""
+    return ops.read_circles(image, centres, radius, directions(centres.device))
 
 
 @constant
