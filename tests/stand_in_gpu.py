@@ -25,6 +25,7 @@ UNCOMPUTED = {"_parse_to", "device", "_has_compatible_shallow_copy_type"}
 class StandInGpu(TorchFunctionMode):
     """Inside it, tensors can be made on ``GPU`` and moved there. ``stalls`` lists the copies and waits.
 
+    ``waits`` are those without the copies to the device, which need not wait for it.
     ``num_operators`` counts the calls that make a tensor there, views aside.
     """
 
@@ -32,6 +33,10 @@ class StandInGpu(TorchFunctionMode):
         super().__init__()
         self.stalls = []
         self.num_operators = 0
+
+    @property
+    def waits(self):
+        return [stall for stall in self.stalls if not stall.startswith("upload")]
 
     def __torch_function__(self, function, types, args=(), kwargs=None):
         kwargs = kwargs or {}
@@ -65,7 +70,7 @@ class StandInGpu(TorchFunctionMode):
         is_on_gpu = is_marked(tensor) if device is None else device.type == GPU.type
         crosses = is_on_gpu != is_marked(tensor)
         if crosses:
-            self.note("copy")
+            self.note("upload" if is_on_gpu else "copy")
         layout = kwargs.get("memory_format", torch.preserve_format)
         result = tensor.to(dtype or tensor.dtype, copy=copy or crosses, memory_format=layout)
         return marked(result) if is_on_gpu else result

@@ -147,25 +147,31 @@ class Batch:
     def _answer_some(self, unanswered: dict[Place, Request]) -> None:
         """Answer as many as can be computed at once, and remove them; or find out that fewer can."""
         chosen = dict(islice(unanswered.items(), self.most_at_once))
-        place, request = next(iter(chosen.items()))
-        try:
-            results = request.compute([each.inputs for each in chosen.values()])
-        except Exception as error:  # noqa: BLE001 -- it is raised in the video's thread
-            self.has_run_out_of_memory |= isinstance(error, torch.OutOfMemoryError)
-            if len(chosen) == 1:
-                del unanswered[place]
-                place.request = None
-                place.answer.set_exception(error)
-            elif isinstance(error, torch.OutOfMemoryError):
+        outcomes = self._computed(list(chosen.values()))
+        if len(chosen) > 1 and isinstance(error := outcomes[0], Exception):
+            if isinstance(error, torch.OutOfMemoryError):
                 self.most_at_once = len(chosen) // 2
-            else:
+                return
+            outcomes = [self._computed([request])[0] for request in chosen.values()]
+            if not any(isinstance(outcome, Exception) for outcome in outcomes):
                 self.most_at_once = 1
                 log.warning("videos cannot be tracked as a batch, and take turns: %s", describe(error))
-            return
-        for place, result in zip(chosen, results, strict=True):
+        for place, outcome in zip(chosen, outcomes, strict=True):
             del unanswered[place]
             place.request = None
-            place.answer.set_result(result)
+            (place.answer.set_exception if isinstance(outcome, Exception) else place.answer.set_result)(
+                outcome
+            )
+
+    def _computed(self, requests: list[Request]) -> list[Any]:
+        """Their results, or for each the error."""
+        try:
+            return requests[0].compute([request.inputs for request in requests])
+        except Exception as error:  # noqa: BLE001 -- it is raised in the video's thread
+            if isinstance(error, torch.OutOfMemoryError):
+                self.has_run_out_of_memory = True
+                error.with_traceback(None)  # its frames hold the memory
+            return [error] * len(requests)
 
     def _end(self) -> None:
         """After Ctrl-C, or if the caller has left: end each video at its next frame."""

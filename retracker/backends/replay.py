@@ -24,6 +24,7 @@ log = logging.getLogger(__name__)
 CAPTURED_AT = 2  # calls with the same shapes: those of a video's first frames may never come again
 # A graph is fused, which takes minutes, once it has been replayed so often, and in such a share of all calls.
 FUSED_AT, FUSED_SHARE = 16, 0.05
+MOST_DELAY = 64  # times as many calls, after memory has run out
 MOST_GRAPHS = 48  # then all are dropped, since only a pool without graphs gives its memory back
 MOST_COUNTED = 1024  # kinds of calls that have no graph yet
 KEPT_BYTES = 2**30  # that graphs may hold between two videos
@@ -74,6 +75,7 @@ class Replayer:
         self._graphs: dict[Hashable, Graph] = {}
         self._num_plain_calls: Counter[Hashable] = Counter()
         self._num_calls = 0
+        self._delay = 1  # a factor on ``CAPTURED_AT``
 
     @property
     def has_graphs(self) -> bool:
@@ -116,11 +118,13 @@ class Replayer:
         return True
 
     def make_room(self) -> bool:
-        """Drop all graphs for want of memory; what they held runs plainly. Returns whether there were any."""
-        counts = self._num_plain_calls.copy()
-        had_graphs = self.release()
-        self._num_plain_calls = counts
-        return had_graphs
+        """Drop all graphs for want of memory; returns whether there were any.
+
+        Each time, later ones wait twice as long for their capture, so that little time is lost if they
+        take the memory again.
+        """
+        self._delay = min(2 * self._delay, MOST_DELAY)
+        return self.release()
 
     def _run(self, key: Hashable, function: Callable, videos: Sequence[TensorStruct]) -> TensorStruct:
         self._num_calls += 1
@@ -140,7 +144,8 @@ class Replayer:
         if len(self._num_plain_calls) >= MOST_COUNTED:
             self._num_plain_calls.clear()
         self._num_plain_calls[key] += 1
-        if self._num_plain_calls[key] == CAPTURED_AT:
+        if self._num_plain_calls[key] >= CAPTURED_AT * self._delay:
+            del self._num_plain_calls[key]
             self._attempt(REPLAYED, lambda: self._capture(key, function, videos, REPLAYED))
         return expected
 

@@ -1,9 +1,9 @@
 """Several videos at once: which arguments hold several, and a tracker for several streams."""
 
+import contextlib
 import os
 import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing
 from functools import partial
 from numbers import Number
 from pathlib import Path
@@ -19,6 +19,9 @@ from retracker.media.sources import FrameSource
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 from retracker.types import FrameTracks
+
+# A warning names the caller's line: past this package, and the decorator that shields it from torch's defaults.
+INNER_FILES = str(Path(__file__).parents[1]) + os.sep, str(Path(contextlib.__file__).with_suffix(""))
 
 
 class BatchTracker:
@@ -64,7 +67,7 @@ def by_size[Result](
     for size in dict.fromkeys(sizes):
         indices = [index for index, own in enumerate(sizes) if own == size]
         num_places = min(len(indices), backend.num_places(size, num_points))
-        with closing(backend.together([jobs[index] for index in indices], num_places)) as outcomes:
+        with contextlib.closing(backend.together([jobs[index] for index in indices], num_places)) as outcomes:
             for number, outcome in outcomes:
                 yield indices[number], outcome
 
@@ -74,14 +77,14 @@ def in_order[Result](outcomes: Iterable[tuple[int, Result | Exception]]) -> list
     ordered = [outcome for _, outcome in sorted(outcomes, key=lambda pair: pair[0])]
     for index, outcome in enumerate(ordered):
         if isinstance(outcome, Exception):
-            warnings.warn(f"video {index}: {outcome}", skip_file_prefixes=(os.path.dirname(__file__),))
+            warnings.warn(f"video {index}: {outcome}", skip_file_prefixes=INNER_FILES)
     return ordered
 
 
 def all_or_error[Result](outcomes: Generator[tuple[int, Result | Exception]]) -> list[Result]:
     """The numbered results of several videos as a list. The first error ends the others, and is raised."""
     results = {}
-    with closing(outcomes):
+    with contextlib.closing(outcomes):
         for index, outcome in outcomes:
             if isinstance(outcome, Exception):
                 raise outcome

@@ -133,7 +133,7 @@ def test_the_whole_pipeline():
     tracker = OnlineTracker(net, image_size=32)
     frame = tracker.encode(torch.zeros(3, 32, 32, dtype=torch.uint8))
     flow = grid_flow(frame.flow_image, frame.flow_image)
-    births = Births(xy=torch.zeros(2, 2), born=torch.ones(2, dtype=torch.bool), slots=torch.arange(2))
+    births = Births(xy=torch.zeros(2, 2), born=torch.ones(2, dtype=torch.bool), any_born=True)
     with gpu(read=True), torch.no_grad(), tracking_kernels():
         net, births = moved_net(net), births.map(moved)
         frame = replace(

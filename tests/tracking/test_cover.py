@@ -10,10 +10,10 @@ from skimage import data
 
 import retracker
 from retracker import Cover, Reason
+from retracker.backends.slots import balanced_group_size
 from retracker.media.sources import open_frames
 from retracker.tracking.cover import CoverTracker
 from retracker.tracking.driver import Driver
-from retracker.tracking.groups import balanced_group_size
 from retracker.tracking.journal import Journal
 from retracker.tracking.seeding import choose_seeds
 from retracker.types import FrameTracks
@@ -100,7 +100,6 @@ def test_the_past_does_not_see_the_future_and_an_iterator_will_do(model, covered
 
 
 def test_frames_that_are_encoded_ahead_give_the_same_rows(model, covered, monkeypatch):
-    monkeypatch.setattr("retracker.tracking.driver.gains_from_encoding_ahead", lambda *_: True)
     monkeypatch.setattr(torch, "get_num_threads", lambda: 2)
     result = retracker.track(model, pan(12), Cover(40), fps=10)
     assert torch.equal(result.xy, covered.xy[covered.rows(0, 12)])
@@ -149,7 +148,7 @@ def test_points_begin_at_once_after_blank_frames(model):
 
 
 def test_room_for_lost_points_makes_no_further_group(monkeypatch):
-    monkeypatch.setattr("retracker.tracking.groups.spare_threads", lambda: 2)
+    monkeypatch.setattr("retracker.backends.slots.spare_threads", lambda: 2)
     sizes = [balanced_group_size(*points) for points in ((20, 2), (100, 0), (100, 10), (300, 0), (300, 30))]
     assert sizes == [104, 104, 112, 152, 168]
 

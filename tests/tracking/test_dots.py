@@ -28,7 +28,7 @@ def follow(frames, tracked, **settings):
     state = None
     for t, (grey, xy) in enumerate(zip(frames, torch.tensor(tracked)[:, None] / SCALE, strict=True)):
         born = torch.tensor([t == 0])
-        births = Births(xy=xy, born=born, slots=born.nonzero()[:, 0])
+        births = Births(xy=xy, born=born, any_born=bool(born.any()))
         given = Tracks(tracks=xy, visible=torch.ones(1, dtype=torch.bool), confidence=torch.ones(1))
         levels = ((grey, torch.full((2,), SCALE)),)
         tracks, state = dots.follow(levels, state, given, births, DotConfig(enabled=True, **settings))

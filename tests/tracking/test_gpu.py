@@ -10,17 +10,19 @@ from skimage import data
 from stand_in_gpu import GPU, StandInGpu
 
 from retracker import OnlineTracker, load, match, track
+from retracker.backends import capacities, slots
+from retracker.backends.base import Backend
+from retracker.backends.gpu import GpuBackend, eliminate
 from retracker.stages.ops import scharr_gradients
-from retracker.stages.selection import select, wait_for_slots
-from retracker.tracking import groups
+from retracker.stages.selection import RareWork, WithCapacities, select, selecting
 from retracker.tracking.queries import grid_points
 
-MOST_STALLS = 6  # copies and waits in a frame
-MOST_OPERATORS = 2800  # in a frame: the host starts each, so they limit the frame rate
+MOST_OPERATORS = 2500  # in a frame without rare work: a GPU takes some microseconds for the smallest
 SIZE = 128
 THROW = np.array([[20.5 + 17 * t, 100.5 - 22 * t + 2 * t**2] for t in range(6)])
 POINTS = torch.cat([torch.tensor(THROW[:1]).float(), 16 + grid_points(96, 96, 4)])
 QUERIES = torch.column_stack([torch.arange(len(POINTS)) % 2, POINTS])
+ROUNDING = 0.01  # pixels: products of other sizes round differently, and a few frames amplify that
 TOLERANCE = 0.05  # pixels: the spotter's colours and the flow's image may be rounded to other bytes
 
 
@@ -33,7 +35,14 @@ def frame(t):
     return cv2.circle(image, THROW[t].astype(int).tolist(), 3, (255, 255, 255), -1, cv2.LINE_AA)
 
 
+def turned(degrees):
+    motion = cv2.getRotationMatrix2D((SIZE / 2, SIZE / 2), degrees, 1)
+    return cv2.warpAffine(VIDEO[0], motion, (SIZE, SIZE), borderMode=cv2.BORDER_REFLECT)
+
+
 VIDEO = [frame(t) for t in range(len(THROW))]
+SPIN = [turned(degrees) for degrees in (0, 15, 30, 45, 150, 150)]
+SOON = {"turned_frames": 1, "search_every": 1, "forget_frames": 1, "search_speed": 4, "upright_bonus": 0}
 
 
 @pytest.fixture(scope="module")
@@ -56,18 +65,62 @@ def batch_sizes(tracker):
     return [len(group["ids"]) for group in tracker.snapshot()["groups"]]
 
 
-@pytest.mark.parametrize("num_copies", [1, 8])
-def test_the_host_copies_or_waits_at_most_six_times_in_a_frame(on_gpu, num_copies):
-    tracker = OnlineTracker(on_gpu)
+def test_the_host_waits_once_in_a_frame_and_copies_twice(on_gpu, monkeypatch):
+    monkeypatch.setattr(capacities.Capacities, "of", lambda *_: (16,) * len(RareWork))
+    monkeypatch.setattr(capacities.Capacities, "sufficed", lambda *_: True)
+    tracker = OnlineTracker(on_gpu, group_size=24)
     with StandInGpu() as gpu:
-        for image in VIDEO[:3]:  # constants are copied once, in the first two frames
+        for t, image in enumerate(VIDEO):
             gpu.stalls.clear()
-            tracker.add_queries(POINTS.repeat(num_copies, 1))
+            ids = tracker.add_queries(POINTS[t::3] if t < 4 else POINTS[:0])
             tracker.step(image)
-    assert len(gpu.stalls) <= MOST_STALLS, gpu.stalls
+            tracker.remove_queries(ids[1:2])
+            if t >= 2:  # constants are copied once, in the first two frames
+                assert (len(gpu.waits), len(gpu.stalls)) == (1, 3), gpu.stalls
 
 
-def test_a_frame_starts_fewer_than_three_thousand_operators(on_gpu):
+def test_no_track_depends_on_a_capacity(tiny, monkeypatch):
+    """The clip needs all kinds of rare work. Frames are repeated while capacities grow from 0 through 1 and 2."""
+
+    def tracked():
+        with StandInGpu():
+            net = deepcopy(tiny).to(GPU)
+            options = {"group_size": 24, "config": {"turning": SOON}}
+            return track(net, VIDEO + SPIN[3:], QUERIES, **options), GpuBackend(net)
+
+    monkeypatch.setattr(capacities, "LEAST", 1)
+    monkeypatch.setattr(capacities, "GROWTH", 2)
+    actual, backend = tracked()
+    assert all(0 < capacity < 24 for capacity in backend._kept.capacities.of(24))
+    monkeypatch.setattr(GpuBackend, "step", Backend.step)  # which picks the points out exactly
+    torch.testing.assert_close(actual.tensors(), tracked()[0].tensors(), atol=ROUNDING, rtol=0)
+
+
+def test_capacities_grow_in_few_steps_and_shrink_when_they_are_no_longer_needed():
+    sizes = capacities.Capacities(all_or_none=False, fused=False)
+    assert not sizes.sufficed(104, sizes.of(104), [1, 17, 0, 65])
+    assert sizes.of(104) == (16, 64, 0, 104)
+    for _ in range(2 * capacities.REVIEW_FRAMES):
+        assert sizes.sufficed(104, sizes.of(104), [0, 3, 0, 0])
+    assert sizes.of(104) == (0, 16, 0, 0)
+
+
+def test_elimination_solves_as_torch_does():
+    columns, right = torch.randn(2, 5, 7, 30, generator=torch.Generator().manual_seed(0))
+    matrix = 1000 * columns @ columns.mT
+    torch.testing.assert_close(1000 * eliminate(matrix, right), 1000 * torch.linalg.solve(matrix, right))
+
+
+def test_a_hook_is_called_once_in_each_frame(tiny):
+    calls = []
+    with StandInGpu():
+        net = deepcopy(tiny).to(GPU)
+        net.verifier.register_forward_hook(lambda *_: calls.append(None))
+        track(net, VIDEO[:4], QUERIES, group_size=24)
+    assert len(calls) == 3  # it has nothing to judge in the first
+
+
+def test_a_frame_has_few_operators(on_gpu):
     tracker = OnlineTracker(on_gpu, group_size=8)
     tracker.add_queries(POINTS[1:9])
     with StandInGpu() as gpu:
@@ -120,16 +173,10 @@ def test_the_tracks_are_those_of_the_cpu(tiny, on_gpu):
 
 
 def test_lost_points_that_turn_are_searched_as_on_the_cpu(tiny, on_gpu):
-    def turned(degrees):
-        motion = cv2.getRotationMatrix2D((SIZE / 2, SIZE / 2), degrees, 1)
-        return cv2.warpAffine(VIDEO[0], motion, (SIZE, SIZE), borderMode=cv2.BORDER_REFLECT)
-
-    video = [turned(degrees) for degrees in (0, 15, 30, 45, 150, 150)]
-    soon = {"turned_frames": 1, "search_every": 1, "forget_frames": 1, "search_speed": 4, "upright_bonus": 0}
-    config = {"turning": soon, "patches.enabled": False}
-    expected = track(tiny, video, QUERIES, config=config)
+    config = {"turning": SOON, "patches.enabled": False}
+    expected = track(tiny, SPIN, QUERIES, config=config)
     with StandInGpu():
-        actual = track(on_gpu, video, QUERIES, config=config)
+        actual = track(on_gpu, SPIN, QUERIES, config=config)
     torch.testing.assert_close(actual.tracks, expected.tracks, atol=TOLERANCE, rtol=0)
 
 
@@ -159,7 +206,7 @@ def test_a_snapshot_of_the_cpu_goes_on_there(tiny, on_gpu):
 def test_all_points_share_a_batch_as_far_as_memory_and_caller_allow(
     on_gpu, free_bytes, group_size, expected, monkeypatch
 ):
-    monkeypatch.setattr(groups, "free_memory", lambda _: free_bytes)
+    monkeypatch.setattr(slots, "free_memory", lambda _: free_bytes)
     tracker = OnlineTracker(on_gpu, image_size=32, group_size=group_size, subpixel=False)
     with StandInGpu():
         for image in VIDEO[:2]:
@@ -178,11 +225,15 @@ def test_a_selection_changes_the_same_points_as_on_the_cpu():
         assert doubled(values.to(GPU)) == doubled(values) == [[4, 1, 6]]
 
 
-def test_the_slots_of_several_masks_cost_one_wait():
-    with StandInGpu() as gpu:
-        numbers = torch.arange(5, device=GPU)
-        slots = wait_for_slots(numbers % 2 == 1, numbers > 9)
-    assert ([part.tolist() for part in slots], len(gpu.stalls)) == ([[1, 3], []], 1)
+@pytest.mark.parametrize(("capacity", "computed"), [(0, []), (1, [1]), (3, [1, 3, 0]), (5, [0, 1, 2, 3, 4])])
+def test_rare_work_is_done_for_the_wanted_points_first(capacity, computed):
+    values, selector = torch.arange(5), WithCapacities({RareWork.WIDE_WINDOW: capacity})
+    with selecting(selector):
+        odd = select(values % 2 == 1, RareWork.WIDE_WINDOW)
+    assert (odd.take(values).tolist(), selector.demand) == (computed, {RareWork.WIDE_WINDOW: 2})
+    for part in odd.parts(2):
+        values = part.put(values, part.take(values) + 10)
+    assert values.tolist() == [n + 10 * (n % 2 and n in computed) for n in range(5)]
 
 
 def test_a_restored_tracker_keeps_to_the_batch_size_that_was_set(on_gpu):

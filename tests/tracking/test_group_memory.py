@@ -1,4 +1,4 @@
-"""On a GPU, ``base`` with all stages takes no more memory for a point than ``groups.py`` allows for."""
+"""On a GPU, ``base`` with all stages takes no more memory for a point than ``slots.py`` allows for."""
 
 import weakref
 from dataclasses import replace
@@ -9,9 +9,9 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
 from retracker import OnlineTracker
+from retracker.backends import slots
 from retracker.checkpoint import build_net, read_weights
 from retracker.configuration import compose_config
-from retracker.tracking import groups
 from retracker.train import configure_net
 
 SIZE = 64
@@ -78,4 +78,4 @@ def test_a_point_of_base_stays_within_its_budget():
         net.to(GPU)
         frames = [OnlineTracker(net, SIZE).encode(x) for x in torch.randint(256, (2, 3, SIZE, SIZE)).byte()]
         few, many = (peak_bytes(net, frames, count) for count in (48, 96))
-        assert (many - few) / 48 < groups.point_bytes(net, frames[0].features)
+        assert (many - few) / 48 < slots.point_bytes(net, frames[0].features)

@@ -9,10 +9,11 @@ from stand_in_gpu import GPU, StandInGpu
 from test_returns import QUERIES, RETURN, share_found
 
 from retracker import Grid, OnlineTracker, load, match, track
+from retracker.backends import slots
 from retracker.matching.pair import EncodedPair, ImageEncoder
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.refiner import Refiner
-from retracker.tracking import groups, passes
+from retracker.tracking import passes
 from retracker.tracking.independence import check_independence
 
 PARTS = ("coarse", "choice", "refiner", "memory")
@@ -214,7 +215,7 @@ def test_points_that_do_not_fit_together_are_refused_rather_than_split(herd, sam
     with monkeypatch.context() as patch, pytest.raises(ValueError, match=refusal):
         patch.setattr(passes, "free_memory", lambda _: 10**6)
         track(herd, sample.video, Grid(5))
-    monkeypatch.setattr(groups, "free_memory", lambda _: 5 * 10**6)
+    monkeypatch.setattr(slots, "free_memory", lambda _: 5 * 10**6)
     with pytest.raises(ValueError, match=refusal):
         track(herd, sample.video, Grid(5))
     with pytest.raises(ValueError, match=refusal):

@@ -6,8 +6,9 @@ import pytest
 import torch
 
 import retracker
+from retracker import memory
 from retracker.media.sources import open_frames
-from retracker.tracking import memory, passes
+from retracker.tracking import passes
 from retracker.tracking.keyframes import group_by_name
 from retracker.tracking.queries import parse_queries
 

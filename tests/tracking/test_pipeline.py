@@ -5,8 +5,8 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, Reason, load, track
+from retracker.backends.slots import balanced_group_size
 from retracker.cpu.accelerate import can_accelerate
-from retracker.tracking.groups import balanced_group_size
 
 COFFEE, ASTRONAUT = (torch.from_numpy(x).permute(2, 0, 1) for x in (data.coffee(), data.astronaut()))
 # The camera pans, so that points leave on the left; on their way some pass behind a wall.

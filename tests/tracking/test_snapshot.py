@@ -124,7 +124,7 @@ def test_a_damaged_snapshot_gets_one_sentence_or_can_be_tracked_on(tiny, snapsho
         del container[key]
 
     tracker = OnlineTracker(tiny)
-    untouched = vars(tracker) | {"net": tracker.net}
+    untouched = vars(tracker) | {"backend": tracker.backend}
     try:
         tracker.restore(damaged)
     except ValueError as error:
