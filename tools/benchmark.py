@@ -5,6 +5,10 @@ beside ours, because absolute numbers of two machines do not compare. With --tab
 timed instead, also with the net working on frames as large as they come; with --compile also compiled; and,
 from a copy of its repository (--cotracker FOLDER, random weights), CoTracker3 online.
 
+On NVIDIA's GPUs --table is the table of --yardstick, which any device can make: frames per second, delay and
+peak memory of many points and videos, beside CoTracker3 (--cotracker FOLDER) and TAPNext (--tapnet FOLDER).
+Its defaults are the packaged tiny, 60 frames and all cores.
+
 --jobs N times ``retracker track`` on a folder of videos, with one process and with N, from start to exit.
 
 --dino-every N times DINOv2 in every frame and in one of N, on frames of 640 x 480 or those of --video.
@@ -31,6 +35,7 @@ import numpy as np
 import torch
 from profilers.step_cost import main as benchmark_training
 from profilers.step_cost import parts_of, watched
+from profilers.yardstick import CELLS, CLIP_FRAMES, parse_cell, yardstick
 from rich.console import Console
 from rich.table import Table
 from torch import Tensor, nn
@@ -41,7 +46,7 @@ from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device, time_when_done
-from retracker.host import own_memory_mb
+from retracker.host import num_granted_cores, own_memory_mb
 from retracker.media.video import iterate_video, write_video
 from retracker.options import add_device
 from retracker.shell import find_device
@@ -67,8 +72,10 @@ def main(argv: list[str] | None = None) -> int:
     torch.set_num_threads(arguments.threads)
     cv2.setNumThreads(arguments.threads)
     try:
+        if arguments.yardstick or (arguments.table and find_device(arguments.device).type == "cuda"):
+            return run_yardstick(words)
         net = net_of(arguments)
-    except (ValueError, FileNotFoundError) as error:
+    except (ValueError, OSError) as error:
         sys.stderr.write(f"benchmark: {error}\n")
         return 2
     if arguments.table:
@@ -98,7 +105,15 @@ def main(argv: list[str] | None = None) -> int:
     return 0
 
 
-def parse(argv: list[str]) -> argparse.Namespace:
+def run_yardstick(words: list[str]) -> int:
+    """The yardstick, with its own defaults. Trained weights matter here: lost points cost more."""
+    arguments = parse(words, frames=CLIP_FRAMES, threads=num_granted_cores())
+    if arguments.model == "tiny":
+        arguments.ckpt = arguments.ckpt or "tiny"
+    return yardstick(partial(net_of, arguments, "cpu"), arguments)
+
+
+def parse(argv: list[str], **defaults: object) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--ckpt", help="a path or packaged name; without it, an untrained net")
     parser.add_argument("--model", default="tiny", help="which untrained net (a name in configs/model)")
@@ -109,20 +124,28 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--repeats", type=int, default=5, help="timed runs; the median counts")
     parser.add_argument("--stream", type=int, default=1000, help="frames of the memory test; 0 leaves it out")
     parser.add_argument("--table", action="store_true", help="three usual settings, beside other trackers")
-    parser.add_argument("--compile", action="store_true", help="also compiled, in the table: takes minutes")
+    parser.add_argument("--yardstick", action="store_true", help="the table of a GPU, on any device")
+    about = "of the yardstick (default: 1 and 32 videos, each with 100, 1000 and 10000 points)"
+    parser.add_argument("--cells", type=parse_cell, nargs="+", default=CELLS, metavar="32x100", help=about)
+    parser.add_argument(
+        "--precision", choices=("fp32", "bf16"), default="fp32", help="ours, in the yardstick"
+    )
+    parser.add_argument("--compile", action="store_true", help="compile ours, in the tables: takes minutes")
     parser.add_argument("--cotracker", type=Path, metavar="FOLDER", help="a copy of co-tracker's repository")
+    parser.add_argument("--tapnet", type=Path, metavar="FOLDER", help="a copy of tapnet's, for the yardstick")
     parser.add_argument("--jobs", type=int, metavar="N", help="a folder of videos in N processes, beside one")
     parser.add_argument("--videos", type=int, default=4, help="in that folder, each of --frames frames")
     parser.add_argument("--dino-every", type=int, metavar="N", help="beside DINOv2 in every frame")
-    parser.add_argument("--video", type=Path, help="for --dino-every: its first --frames frames are tracked")
+    parser.add_argument("--video", type=Path, help="for --dino-every, --yardstick: its first --frames")
     parser.add_argument("--json", type=Path, help="also write the numbers here")
     add_device(parser, default="cpu")
+    parser.set_defaults(**defaults)
     return parser.parse_args(argv)
 
 
-def net_of(arguments: argparse.Namespace) -> nn.Module:
+def net_of(arguments: argparse.Namespace, place: str | None = None) -> nn.Module:
     """The checkpoint, or else the model with random weights, which is as fast as a trained one."""
-    device = find_device(arguments.device)
+    device = find_device(place or arguments.device)
     if arguments.ckpt:
         return load(arguments.ckpt).to(device)
     return build_net(to_dict(compose_config("eval", [f"model={arguments.model}"]).model)).eval().to(device)

@@ -11,6 +11,7 @@ from types import ModuleType
 
 import torch
 from jaxtyping import Float
+from profilers.contenders import check_copy
 from torch import Tensor, nn
 
 from retracker.benchmarks.peer_nets import HALF, UNTRAINED, load_predictor
@@ -32,9 +33,7 @@ def cotracker_step(folder: Path, device: torch.device, *, mixed: bool) -> Callab
     and encodes the padding, too: such multiples are its best case. Its import seeds torch's generators.
     Raises ValueError if ``folder`` is no copy of the repository; the step, for clips of a wrong shape.
     """
-    for name in ("hubconf.py", LOSSES.replace(".", "/") + ".py"):
-        if not (folder / name).is_file():
-            raise ValueError(f"{folder}: expected a copy of facebookresearch/co-tracker, found no {name}")
+    check_copy(folder, "facebookresearch/co-tracker", "hubconf.py", LOSSES.replace(".", "/") + ".py")
     try:
         model = load_predictor("cotracker3_online", str(folder), "local", UNTRAINED).model
     except OSError as error:
