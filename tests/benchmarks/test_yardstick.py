@@ -8,6 +8,8 @@ import pytest
 import torch
 from profilers import contenders, yardstick
 
+import retracker
+
 
 def peer(chunk_size, room, error=torch.OutOfMemoryError):
     """One that has room for so many points in all."""
@@ -52,6 +54,16 @@ def test_a_broken_peer_shows_in_the_exit_code_and_does_not_end_the_table(table):
     broken = peer(1, room=0, error=ImportError)
     code, (fps, *_) = table("1x3", cotracker_online=broken, cotracker_offline=broken, tapnext=peer(1, 3))
     assert (code, fps) == (1, ["1", "failed", "failed", "1", "1.00"])
+
+
+def test_a_batch_that_drops_a_video_is_not_timed(small_ckpt):
+    xy = torch.tensor([[[8.0, 8.0]], [[99.0, 8.0]]])  # the second lies outside its frame
+    options = {"precision": "fp32", "compiled": False}
+    stream = contenders.start_retracker(
+        lambda: retracker.load(small_ckpt), xy, torch.device("cpu"), **options
+    )
+    with pytest.warns(UserWarning, match="video 1"), pytest.raises(ValueError, match="remove_queries"):
+        stream.feed(torch.zeros(1, 2, 3, 48, 64, dtype=torch.uint8))
 
 
 def test_a_wrong_folder_is_refused_before_anything_is_timed(small_ckpt, tmp_path, capsys):

@@ -56,7 +56,11 @@ def start_retracker(
 
     def feed(frames: Frames) -> object:
         with autocast(device, precision, "--precision"):
-            return trackers[0].step(frames[0, 0]) if batch is None else batch.step(list(frames[0]))
+            answers = [trackers[0].step(frames[0, 0])] if batch is None else batch.step(frames[0])
+        for answer in answers:
+            if isinstance(answer, Exception):  # a batch goes on without that video, and would seem fast
+                raise answer
+        return answers
 
     return Stream(feed)
 
