@@ -182,7 +182,7 @@ def compile_model(net: nn.Module) -> None:
     on_cpu = next(net.parameters()).device.type == "cpu"
     if on_cpu and not any(map(shutil.which, (os.environ.get("CXX", "g++"), "g++", "clang++"))):
         raise ValueError("--compile: needs a C++ compiler (g++ or clang++), and there is none")
-    say("compiling: the first frame takes a minute or more; graphs are cached for the next time")
+    say("compiling: one of the first frames takes a minute or more; graphs are cached for the next time")
     net.compile(frozen=True)
 
 

@@ -70,7 +70,7 @@ class StandInGpu(TorchFunctionMode):
         is_on_gpu = is_marked(tensor) if device is None else device.type == GPU.type
         crosses = is_on_gpu != is_marked(tensor)
         if crosses:
-            self.note("upload" if is_on_gpu else "copy")
+            self.note("upload" if is_on_gpu else "download")
         layout = kwargs.get("memory_format", torch.preserve_format)
         result = tensor.to(dtype or tensor.dtype, copy=copy or crosses, memory_format=layout)
         return marked(result) if is_on_gpu else result

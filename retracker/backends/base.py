@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 
 from jaxtyping import UInt8
 from torch import Tensor
@@ -42,9 +42,14 @@ class Backend(ABC):
     )
     has_own_memory = False  # whether the points' states leave the host's memory to their tracks
 
-    def __init__(self, net: ReTracker) -> None:
-        self.net = net  # what is run: the model, or a copy that shares its weights
-        self.device = net_device(net)
+    def __init__(self, model: ReTracker) -> None:
+        self.model = model
+        self.device = net_device(model)
+
+    @cached_property
+    def net(self) -> ReTracker:
+        """What is run: the model, or a copy that shares its weights."""
+        return self.model
 
     def inference(self) -> AbstractContextManager:
         """A block without gradients, in which operators are run plainly, with this device's kernels."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, cached_property
 
 import torch
 from jaxtyping import UInt8
@@ -22,6 +22,7 @@ from retracker.cpu.accelerate import (
     tracking_kernels,
 )
 from retracker.cpu.threads import meanwhile
+from retracker.defaults import usual_defaults
 from retracker.media.resizing import resize_bytes
 from retracker.media.sources import Frame
 from retracker.stages.config import TrackingConfig
@@ -39,9 +40,12 @@ class CpuBackend(Backend):
 
     frees_host = False
 
-    def __init__(self, model: ReTracker) -> None:
+    @cached_property
+    @usual_defaults()
+    def net(self) -> ReTracker:
+        """With kernels for its layers, if these are available. Packing their weights takes a moment."""
         keep_freed_memory()
-        super().__init__(accelerate(model) if can_accelerate(model) else model)
+        return accelerate(self.model) if can_accelerate(self.model) else self.model
 
     def encode(
         self,

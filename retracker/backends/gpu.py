@@ -7,8 +7,9 @@ functions are replayed as graphs, and serve several videos at once.
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 from math import ceil
+from threading import Lock
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -22,6 +23,7 @@ from retracker.backends.capacities import Capacities
 from retracker.backends.flow import FrameWithFlow, shrunk
 from retracker.backends.replay import KEPT_BYTES, Replayer, layout
 from retracker.backends.slots import GROUP_SIZE, common_group_size, fitting_videos, gpu_group_size
+from retracker.devices import net_device
 from retracker.graphs import CudaGraphs
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
@@ -69,12 +71,12 @@ class Kept:
     """What the trackers of one model share, so that the second video begins with the graphs of the first."""
 
     fingerprint: Hashable
-    weights: list[Tensor]  # whose memory the graphs read
     replayer: Replayer
     capacities: Capacities
 
 
 _kept: WeakKeyDictionary[nn.Module, Kept] = WeakKeyDictionary()  # not in the model, which users copy and save
+_keeping = Lock()
 
 
 def eliminate(matrix: Float[Tensor, "n K K"], right: Float[Tensor, "n K P"]) -> Float[Tensor, "n K P"]:
@@ -97,6 +99,19 @@ def recorder_for(device: torch.device) -> CudaGraphs | None:
     return CudaGraphs(device) if device.type == "cuda" else None
 
 
+def kept_for(model: ReTracker) -> Kept:
+    """What earlier trackers have left, unless the model has changed since."""
+    fingerprint = fingerprint_of(model)
+    with _keeping:
+        if model not in _kept or _kept[model].fingerprint != fingerprint:
+            _kept[model] = Kept(
+                fingerprint=fingerprint,
+                replayer=Replayer(recorder_for(net_device(model)), fuse=model.is_frozen),
+                capacities=Capacities(all_or_none=not model.independent_points, fused=model.is_frozen),
+            )
+        return _kept[model]
+
+
 class GpuBackend(Backend):
     """Rounding depends on how many points and videos are computed together."""
 
@@ -107,18 +122,16 @@ class GpuBackend(Backend):
         super().__init__(model)
         self.has_own_memory = self.device.type == "cuda"
         self._parts = list(model.modules())
+        self._weights = [x.detach() for x in (*model.parameters(), *model.buffers())]  # which graphs read
+        self._has_computed = False
         self._batch: Batch | None = None  # the latest, with its threads and what it has learnt of the memory
-        kept, fingerprint = _kept.get(model), fingerprint_of(model)
-        if kept is None or kept.fingerprint != fingerprint:
-            kept = _kept[model] = Kept(
-                fingerprint=fingerprint,
-                weights=[x.detach() for x in (*model.parameters(), *model.buffers())],
-                replayer=Replayer(recorder_for(self.device), fuse=model.is_frozen),
-                capacities=Capacities(all_or_none=not model.independent_points, fused=model.is_frozen),
-            )
-        self._kept = kept
-        if kept.replayer.has_graphs and model.compiled:  # a graph holds more than ``torch.compile`` does
-            self.net = model.uncompiled()
+        self._kept = kept_for(model)
+
+    @cached_property
+    def net(self) -> ReTracker:
+        """Where there are graphs, they take the place of ``torch.compile``."""
+        model = self.model
+        return model.uncompiled() if model.compiled and self._kept.replayer.has_graphs else model
 
     @property
     def way(self) -> str:
@@ -201,7 +214,7 @@ class GpuBackend(Backend):
     def rest(self) -> None:
         if (place := current_place()) is None:
             self._kept.replayer.release(above_bytes=KEPT_BYTES)
-        else:
+        elif self._has_computed:  # else the pass is yet to begin
             place.batch.excuse(place)
 
     def _can_batch(self) -> bool:
@@ -226,6 +239,7 @@ class GpuBackend(Backend):
         """Compute for this video; in a batch, together with those that ask the same."""
         if (place := current_place()) is None:
             return compute([inputs])[0]
+        self._has_computed = True
         key = id(self._kept), order, name
         return place.batch.ask(place, Request(key=key, order=order, inputs=inputs, compute=compute))
 

@@ -13,7 +13,7 @@ import torch
 from retracker.host import num_granted_cores
 
 SMALLEST_PART = 15_000_000  # products that are worth waking a thread for
-# ``divided`` says whether it has only a share of torch's threads; ``helpers`` are a pool and its size.
+# ``divided``: it has only a share of torch's ``usual`` threads. ``helpers`` are a pool and its size.
 _this_thread = local()
 
 
@@ -38,7 +38,7 @@ def meanwhile[Result](work: Callable[[], Result], in_thread: bool) -> Iterator[C
         yield work
         return
     with ThreadPoolExecutor(1) as pool:
-        yield _submit(pool, work).result
+        yield submit_to(pool, work).result
 
 
 @contextmanager
@@ -66,7 +66,7 @@ def in_parts[Result](work: Callable[[slice], Result], count: int, products: int)
     pool, helpers = _this_thread.helpers
     size = -(-count // min(helpers + 1, products // SMALLEST_PART))
     first, *others = (slice(start, min(start + size, count)) for start in range(0, count, size))
-    futures = [_submit(pool, work, part) for part in others]
+    futures = [submit_to(pool, work, part) for part in others]
     return [work(first), *(future.result() for future in futures)]
 
 
@@ -89,7 +89,7 @@ def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[...,
             except RuntimeError:  # the interpreter is ending
                 ready.abort()
             with own_threads(own, threads):
-                yield partial(_submit, pool)
+                yield partial(submit_to, pool)
         finally:
             ready.abort()
             pool.shutdown(wait=False, cancel_futures=True)  # after an error or Ctrl-C
@@ -103,17 +103,18 @@ def own_threads(count: int, usual: int) -> Iterator[None]:
         _take_threads(count, usual)
         yield
     finally:
-        _this_thread.divided = False
+        _this_thread.divided, _this_thread.usual = False, 0
         torch.set_num_threads(usual)
 
 
 def single_threaded_pool(workers: int) -> ThreadPoolExecutor:
     """A pool in whose workers torch starts no further threads."""
-    return ThreadPoolExecutor(workers, initializer=_take_threads, initargs=(1, torch.get_num_threads()))
+    usual = getattr(_this_thread, "usual", 0) or torch.get_num_threads()
+    return ThreadPoolExecutor(workers, initializer=_take_threads, initargs=(1, usual))
 
 
 def _take_threads(count: int, usual: int) -> None:
-    _this_thread.divided = True
+    _this_thread.divided, _this_thread.usual = True, usual
     torch.get_num_threads()  # else the first computation in this thread would set the usual number
     torch.set_num_threads(count)
     # The latest number is also that of threads to come, such as a server's: it stays what it was.
@@ -122,7 +123,7 @@ def _take_threads(count: int, usual: int) -> None:
     reset.join()
 
 
-def _submit(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:
+def submit_to(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:
     """Run ``work`` in the pool, or here if the interpreter is ending: then pools take no more."""
     try:
         return pool.submit(work, *args)

@@ -2,7 +2,7 @@
 
 Each stage is a folder, with its settings, state and step, and its net and loss if it learns. One that is
 switched off hands on what it is given. Positions are pixels of the working size.
-All stages run on the network's device; ``selection.py`` is how they avoid waiting for a GPU.
+All stages run on the network's device; ``selection.py`` is how they work on some of the points.
 """
 
 from collections.abc import Callable

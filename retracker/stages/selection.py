@@ -23,12 +23,14 @@ SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fil
 
 
 class RareWork(Enum):
-    """What costs too much to be done for all points."""
+    """What costs much, and is seldom wanted by many points."""
 
     SECOND_START = auto()  # of a lost point, at its best match
     NEAR_WINDOW = auto()  # of the spotter
     WIDE_WINDOW = auto()
     TURNED_SEARCH = auto()  # for a lost point, at every angle
+    NEW_PATCH = auto()  # in place of one that has shrunk
+    DOT = auto()
 
 
 @dataclass(frozen=True)

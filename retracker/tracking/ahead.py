@@ -8,7 +8,7 @@ from typing import Any
 import torch
 
 from retracker.backends.flow import FrameWithFlow, flow_between, shrunk, with_flow
-from retracker.cpu.threads import divided_threads, single_threaded_pool
+from retracker.cpu.threads import divided_threads, single_threaded_pool, submit_to
 from retracker.media.sources import Frame
 from retracker.stages.frame import EncodedFrame
 from retracker.tracking.online import AnyFrame, OnlineTracker
@@ -67,8 +67,8 @@ def flow_ahead(
 
     def begin(_t: int, frame: Frame) -> Future:
         nonlocal latest
-        previous, latest = latest, pool.submit(shrunk, frame, tracker.working_size(frame))
-        return pool.submit(with_its_flow, frame, previous, latest)
+        previous, latest = latest, submit_to(pool, shrunk, frame, tracker.working_size(frame))
+        return submit_to(pool, with_its_flow, frame, previous, latest)
 
     with single_threaded_pool(AHEAD) as pool:
         for t, prepared in _begun(begin, frames, births):
@@ -79,9 +79,9 @@ def read_ahead[Item](items: Iterator[Item]) -> Generator[Item]:
     """The items of an iterator, such as decoded frames, which a thread takes before they are needed."""
     end: Any = object()
     with single_threaded_pool(1) as pool:
-        pending = deque(pool.submit(next, items, end) for _ in range(AHEAD))
+        pending = deque(submit_to(pool, next, items, end) for _ in range(AHEAD))
         while (item := pending.popleft().result()) is not end:
-            pending.append(pool.submit(next, items, end))
+            pending.append(submit_to(pool, next, items, end))
             yield item
 
 

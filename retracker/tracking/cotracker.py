@@ -9,6 +9,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Num, UInt8
 from torch import Tensor, nn
 
+from retracker.backends import choice
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
@@ -185,8 +186,7 @@ class CoTrackerOnlinePredictor(nn.Module):
                 stream.step(t, frame)
 
         jobs = [partial(follow, *pair) for pair in zip(self._streams, new_frames, strict=True)]
-        sizes = [(new_frames.shape[-2], new_frames.shape[-1])] * len(jobs)
-        all_or_error(by_size(self.model, jobs, sizes, len(self._framed[0].table)))
+        all_or_error(choice.backend_for(self.model).together(jobs, len(jobs)))
         self._num_frames += new_frames.shape[1]
         self._start += self.step
         results = [stream.tracks(self._num_frames) for stream in self._streams]

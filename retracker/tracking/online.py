@@ -129,7 +129,6 @@ class OnlineTracker:
         return self._dino_every
 
     @cached_property
-    @usual_defaults()
     def backend(self) -> Backend:
         """What runs the model on its device."""
         return choice.backend_for(self.model)
@@ -334,7 +333,7 @@ class OnlineTracker:
 
     @usual_defaults()
     def restore(self, kept: Mapping[str, Any]) -> None:
-        """Continue from a ``snapshot``, also in another process, with exactly the same tracks.
+        """Continue from a ``snapshot``, also in another process, with the same tracks: on a CPU, exactly.
 
         All settings, and the working size, are the snapshot's. Raises ValueError if it is none, is damaged,
         or was taken with other weights.

@@ -20,7 +20,7 @@ from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 from retracker.types import FrameTracks
 
-# A warning names the caller's line: past this package, and the decorator that shields it from torch's defaults.
+# A warning names the caller's line: past this package, and past its decorators.
 INNER_FILES = str(Path(__file__).parents[1]) + os.sep, str(Path(contextlib.__file__).with_suffix(""))
 
 
@@ -70,6 +70,7 @@ def by_size[Result](
         with contextlib.closing(backend.together([jobs[index] for index in indices], num_places)) as outcomes:
             for number, outcome in outcomes:
                 yield indices[number], outcome
+    backend.rest()
 
 
 def in_order[Result](outcomes: Iterable[tuple[int, Result | Exception]]) -> list[Result | Exception]:

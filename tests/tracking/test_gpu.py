@@ -80,7 +80,7 @@ def test_the_host_waits_once_in_a_frame_and_copies_twice(on_gpu, monkeypatch):
 
 
 def test_no_track_depends_on_a_capacity(tiny, monkeypatch):
-    """The clip needs all kinds of rare work. Frames are repeated while capacities grow from 0 through 1 and 2."""
+    """The clip needs all rare work but dots. Frames are repeated while capacities grow from 0."""
 
     def tracked():
         with StandInGpu():
@@ -91,18 +91,18 @@ def test_no_track_depends_on_a_capacity(tiny, monkeypatch):
     monkeypatch.setattr(capacities, "LEAST", 1)
     monkeypatch.setattr(capacities, "GROWTH", 2)
     actual, backend = tracked()
-    assert all(0 < capacity < 24 for capacity in backend._kept.capacities.of(24))
+    assert all(0 < capacity < 24 for capacity in backend._kept.capacities.of(24)[:5])
     monkeypatch.setattr(GpuBackend, "step", Backend.step)  # which picks the points out exactly
     torch.testing.assert_close(actual.tensors(), tracked()[0].tensors(), atol=ROUNDING, rtol=0)
 
 
 def test_capacities_grow_in_few_steps_and_shrink_when_they_are_no_longer_needed():
     sizes = capacities.Capacities(all_or_none=False, fused=False)
-    assert not sizes.sufficed(104, sizes.of(104), [1, 17, 0, 65])
-    assert sizes.of(104) == (16, 64, 0, 104)
+    assert not sizes.sufficed(104, sizes.of(104), [1, 17, 0, 65, 0, 0])
+    assert sizes.of(104) == (16, 64, 0, 104, 0, 0)
     for _ in range(2 * capacities.REVIEW_FRAMES):
-        assert sizes.sufficed(104, sizes.of(104), [0, 3, 0, 0])
-    assert sizes.of(104) == (0, 16, 0, 0)
+        assert sizes.sufficed(104, sizes.of(104), [0, 3, 0, 0, 0, 0])
+    assert sizes.of(104) == (0, 16, 0, 0, 0, 0)
 
 
 def test_elimination_solves_as_torch_does():

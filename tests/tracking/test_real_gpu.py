@@ -1,10 +1,11 @@
 """Tracking and training on this machine's GPU, NVIDIA's or Apple's: part of scripts/gpu_report.sh."""
 
 import pytest
+import torch
 from test_gpu import QUERIES, VIDEO
 
 from retracker import OnlineTracker, load, track
-from retracker.devices import best_device
+from retracker.devices import autocast, best_device
 from retracker.training.optimisation import SOAP
 
 DEVICE = best_device()
@@ -30,6 +31,20 @@ def test_a_snapshot_goes_on_as_the_stream_does():
     restored.restore(tracker.snapshot())
     expected, actual = (each.step(VIDEO[2]).tracks for each in (tracker, restored))
     assert (actual - expected).norm(dim=-1).median() < TOLERANCE
+
+
+@pytest.mark.gpu
+@pytest.mark.parametrize("precision", ["fp32", "bf16"])
+def test_frames_are_replayed_alone_and_in_a_batch(precision, caplog):
+    net, video = load("tiny").to(DEVICE), VIDEO + VIDEO[::-1]
+    if precision == "bf16" and not torch.cuda.is_bf16_supported(including_emulation=False):
+        precision = "fp32"
+    with autocast(torch.device(DEVICE), precision):
+        first, replayed = (track(net, video, QUERIES) for _ in range(2))
+        batched = track(net, [video, video[:7], video], QUERIES)[-1]
+    assert OnlineTracker(net).backend.way == "replayed" and not caplog.text
+    for actual in (replayed, batched):
+        assert (actual.tracks - first.tracks)[:6].norm(dim=-1).median() < TOLERANCE
 
 
 def test_the_network_learns_with_soap(batch):

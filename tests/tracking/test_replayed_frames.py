@@ -117,7 +117,7 @@ def tiny():
 @pytest.fixture(autouse=True)
 def on_cuda(monkeypatch):
     """With one choice of capacities, so that few frames reach a replay."""
-    monkeypatch.setattr(Capacities, "of", lambda *_: (4, 2, 2, 2))
+    monkeypatch.setattr(Capacities, "of", lambda *_: (4, 2, 2, 2, 2, 2))
     monkeypatch.setattr(Capacities, "sufficed", lambda *_: True)
     with as_on_cuda():
         yield
@@ -197,17 +197,17 @@ def test_the_step_runs_whole_on_fake_tensors(tiny, monkeypatch):
 
     with torch.no_grad(), FakeTensorMode(allow_non_fake_inputs=True) as fake:
         report = step(*map(fake.from_tensor, inputs.map(torch.clone).tensors()))
-    assert report.shape == (4 + 8 * (5 + 12),)
+    assert report.shape == (6 + 8 * (5 + 12),)
 
 
 def test_graphs_are_shared_until_the_model_changes_and_end_with_it(tiny):
     net = deepcopy(tiny)
     kept = OnlineTracker(net).backend._kept
     assert OnlineTracker(net).backend._kept is kept
-    for change in (lambda: setattr(net.choice, "sure", 0.1), lambda: net.verifier.double()):
-        change()
+    for change in (lambda x: setattr(x.choice, "sure", 0.1), lambda x: x.verifier.double()):
+        change(net)
         kept, before = OnlineTracker(net).backend._kept, kept
         assert kept is not before
-    del net, change
+    del net
     gc.collect()
     assert not gpu._kept

@@ -179,14 +179,14 @@ def test_each_video_has_the_tracks_that_it_has_alone(tiny, batches, monkeypatch,
     """The fuller video has twice the slots. The graph of the last frame is replayed for both."""
     for owner in ("slots", "gpu"):
         monkeypatch.setattr(f"retracker.backends.{owner}.GROUP_SIZE", 8)
-    monkeypatch.setattr(Capacities, "of", lambda *_: (4, 2, 2, 2))
+    monkeypatch.setattr(Capacities, "of", lambda *_: (4, 2, 2, 2, 2, 2))
     monkeypatch.setattr(Capacities, "sufficed", lambda *_: True)
     videos, queries = [VIDEO, SPIN[:2], SPIN], [QUERIES[:12], QUERIES[4:9], QUERIES[::3]]
-    expected = list(map(partial(track, tiny), videos, queries))
+    expected = list(map(partial(track, tiny), videos, queries, strict=True))
     batches.clear()
     monkeypatch.setattr(replay, "CAPTURED_AT", 2)
     assert_same(track(tiny, videos, queries), expected)
-    assert batches[-5:] == [3, 2, 2, 2, 2] and not caplog.text
+    assert batches[-4:] == [2] * 4 and not caplog.text
     assert any(
         key[-1] == 2 and graph.num_replays > 1 for key, graph in gpu._kept[tiny].replayer._graphs.items()
     )

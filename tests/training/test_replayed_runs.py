@@ -133,6 +133,6 @@ def test_between_logged_steps_the_host_reads_one_flag_a_step_late(optimiser, tmp
     run(tmp_path, *words, "trainer.log_every_n_steps=3", callback=(gpu := OnStandIn()))
     first, second, logged = gpu.stalls
     assert "tolist in tolist" not in first and logged.total() > second.total()
-    del second["copy in <lambda>"]  # of the batches, to the GPU
-    del second["copy in _clip_grads_with_norm_"]  # no copy: torch's C++ sees where the stand-in's tensors are
+    del second["upload in <lambda>"]  # of the batches, to the GPU
+    del second["upload in _clip_grads_with_norm_"]  # no copy: torch's C++ sees where the stand-in's tensors are
     assert second == {"tolist in tolist": 1}

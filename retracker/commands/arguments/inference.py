@@ -139,7 +139,9 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"
     add("--visible-threshold", type=float, metavar="P", help=visible)
-    add("--compile", action="store_true", help="torch.compile: may be faster, after minutes of compiling")
+    add(
+        "--compile", action="store_true", help="fuse the operators: may be faster, after minutes of compiling"
+    )
     _add_model(parser)
     _add_dino_every(parser)
     _add_output(parser, TRACK_FORMATS, default="npz,mp4")

@@ -17,7 +17,7 @@ from retracker.stages import ops
 from retracker.stages.dots.settings import DotConfig
 from retracker.stages.dots.state import Dots
 from retracker.stages.frame import Births, GreyLevel
-from retracker.stages.selection import select
+from retracker.stages.selection import RareWork, select
 from retracker.types import TensorStruct, Tracks, where
 
 # The filter works on a grid, and all these are steps of that.
@@ -82,7 +82,7 @@ def follow(
     grey, scale = levels[-1]
     blobs = BlobFilter(grey, config.radius * scale.mean() / RADIUS)
     state = admit(state, blobs, tracks.tracks * scale, births, config)
-    chosen = select((state.contrast != 0) & ~births.born)
+    chosen = select((state.contrast != 0) & ~births.born, RareWork.DOT)
     if chosen.is_empty:
         return tracks, state
 

@@ -25,7 +25,7 @@ from retracker.stages.patches.alignment import (
 )
 from retracker.stages.patches.settings import PatchConfig
 from retracker.stages.patches.state import PatchState, PatchTracks
-from retracker.stages.selection import Selection, select
+from retracker.stages.selection import RareWork, Selection, select
 from retracker.types import FramePrediction, TrackState, where
 
 
@@ -87,7 +87,7 @@ def renew(
         grey, scale = levels[0]
         height, width = grey.shape
         is_due = is_due & inside(aligned.xy * scale - RADIUS, (height - 2 * RADIUS, width - 2 * RADIUS))
-    shrunk = select(is_due)
+    shrunk = select(is_due, RareWork.NEW_PATCH)
     return state if shrunk.is_empty else take_patches(state, levels, aligned.xy, shrunk, config)
 
 
