@@ -42,7 +42,7 @@ class TensorStruct:
         TensorStruct.map(self, collect)
         return found
 
-    def filled[S: TensorStruct](self: S, tensors: Iterable[Tensor]) -> S:
+    def with_tensors[S: TensorStruct](self: S, tensors: Iterable[Tensor]) -> S:
         """This record with other tensors, which come in the order of ``tensors``."""
         following = iter(tensors)
         return TensorStruct.map(self, lambda _: next(following))
@@ -85,7 +85,7 @@ def where[S: TensorStruct](mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
 def chunk[S: TensorStruct](struct: S, number: int) -> list[S]:
     """Cut every tensor along its first axis into ``number`` equal parts: a record of each."""
     parts = [x.chunk(number) for x in struct.tensors()]
-    return [struct.filled(each[index] for each in parts) for index in range(number)]
+    return [struct.with_tensors(each[index] for each in parts) for index in range(number)]
 
 
 def stack[S: TensorStruct](samples: Sequence[S]) -> S:

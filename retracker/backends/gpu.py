@@ -318,8 +318,10 @@ class GpuBackend(Backend):
         parts = [*inputs.births.tensors(), *(flow.tensors() if flow else ())]
         copies = self._sent(torch.cat([x.flatten().float() for x in parts])).split([x.numel() for x in parts])
         sent = (copy.view(x.shape).to(x.dtype) for copy, x in zip(copies, parts, strict=True))
-        births = inputs.births.filled(sent)
-        return replace(inputs, births=births, frame=replace(inputs.frame, flow=flow and flow.filled(sent)))
+        births = inputs.births.with_tensors(sent)
+        return replace(
+            inputs, births=births, frame=replace(inputs.frame, flow=flow and flow.with_tensors(sent))
+        )
 
 
 def with_report(

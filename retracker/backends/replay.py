@@ -205,9 +205,9 @@ def fused[In: TensorStruct, Out: TensorStruct](
     """The function for inputs of these shapes, traced whole and compiled by Inductor."""
     outputs = function(inputs)
     layout_of_outputs = outputs.map(lambda x: x.new_empty(0))
-    trace = make_fx(lambda *tensors: function(inputs.filled(tensors)).tensors())(*inputs.tensors())
+    trace = make_fx(lambda *tensors: function(inputs.with_tensors(tensors)).tensors())(*inputs.tensors())
     compiled = torch._inductor.compile(trace, inputs.tensors())  # type: ignore[arg-type]
-    return lambda given: layout_of_outputs.filled(compiled(*given.tensors()))  # type: ignore[operator]
+    return lambda given: layout_of_outputs.with_tensors(compiled(*given.tensors()))  # type: ignore[operator]
 
 
 def check_agreement(found: TensorStruct, expected: TensorStruct, way: Way) -> None:

@@ -18,7 +18,7 @@ def stacked[S: TensorStruct](records: Sequence[S]) -> S:
 
 def unstacked[S: TensorStruct](record: S) -> list[S]:
     """The inverse of ``stacked``, without a copy."""
-    return [record.filled(row) for row in zip(*(x.unbind() for x in record.tensors()), strict=True)]
+    return [record.with_tensors(row) for row in zip(*(x.unbind() for x in record.tensors()), strict=True)]
 
 
 def for_each_video[In: TensorStruct, Out: TensorStruct](function: Callable[[In], Out]) -> Callable[[In], Out]:
@@ -28,12 +28,12 @@ def for_each_video[In: TensorStruct, Out: TensorStruct](function: Callable[[In],
         layouts = []
 
         def of_one(*tensors: Tensor) -> list[Tensor]:
-            layouts.append(function(inputs.filled(tensors)))
+            layouts.append(function(inputs.with_tensors(tensors)))
             return layouts[0].tensors()
 
         with Respelled():
             outputs = torch.vmap(of_one)(*inputs.tensors())
-        return layouts[0].filled(outputs)
+        return layouts[0].with_tensors(outputs)
 
     return mapped
 

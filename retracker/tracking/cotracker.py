@@ -96,7 +96,10 @@ class CoTrackerPredictor(nn.Module):
         framed = [_FramedQueries(table, size) for table in tables]
         clips = video if _has_small_floats(video) else _as_uint8(video)
         at_once = POINTS_AT_ONCE if self.model.independent_points else None
-        follow = partial(track, self.model, backward=backward_tracking, points_per_chunk=at_once)
+
+        def follow(clip: Tensor, table: Tensor) -> Tracks:
+            return track(self.model, clip, table, backward=backward_tracking, points_per_chunk=at_once)
+
         jobs = [partial(follow, clip, points.table) for clip, points in zip(clips, framed, strict=True)]
         outcomes = by_size(self.model, jobs, [size] * len(jobs), tables.shape[1])
         return _batch(all_or_error(outcomes), framed, video.device)

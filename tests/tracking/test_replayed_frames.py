@@ -193,7 +193,7 @@ def test_the_step_runs_whole_on_fake_tensors(tiny, monkeypatch):
     inputs = replace(inputs, births=replace(inputs.births, any_born=True))
 
     def step(*tensors):
-        return usual(net, config, capacities, inputs.filled(tensors), with_stages=True).report
+        return usual(net, config, capacities, inputs.with_tensors(tensors), with_stages=True).report
 
     with torch.no_grad(), FakeTensorMode(allow_non_fake_inputs=True) as fake:
         report = step(*map(fake.from_tensor, inputs.map(torch.clone).tensors()))

@@ -14,11 +14,11 @@ import torch
 from numpy.random import Generator
 from torch import Tensor
 
+from retracker.backends.slots import GROUP_SIZE
 from retracker.data.stream import MAX_DRAWS
 from retracker.devices import net_device
 from retracker.models.refiner import Refiner
 from retracker.stages.tracker import ReTracker
-from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.refiner.examples import (
