@@ -21,12 +21,12 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from retracker.backends.slots import GROUP_SIZE
 from retracker.commands.arguments import OneLineParser
 from retracker.devices import net_device
 from retracker.host import own_memory_mb
 from retracker.options import add_device
 from retracker.shell import check_positive, exit_code, load_model, say
-from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 from retracker.visualize.curves import Chart, write_curves
 
