@@ -47,6 +47,23 @@ def device_of(name: str, option: str = "device") -> torch.device:
     return device
 
 
+def devices_for_jobs(name: str, own: torch.device) -> list[torch.device]:
+    """Those that a command may use, whose ``own`` device was chosen by this name.
+
+    They are all GPUs, unless the name has an index, or torchrun or srun has started this process.
+    """
+    # The script of a Slurm job has the local id 0, too, but is no step.
+    is_task = os.environ.get("SLURM_STEP_ID") or os.environ.get("SLURM_LOCALID", "0") != "0"
+    if own.type != "cuda" or name not in ("auto", "cuda") or is_task or os.environ.get("LOCAL_RANK"):
+        return [own]
+    return [torch.device("cuda", index) for index in usable_gpus()]
+
+
+def takes_batches(net: nn.Module) -> bool:
+    """Whether a network's device tracks several videos at once."""
+    return net_device(net).type == "cuda"
+
+
 def autocast(device: torch.device, precision: str, option: str = "precision") -> AbstractContextManager:
     """The context in which a net infers in fp32 or bf16. Raises ValueError for bf16 on a card without it."""
     if precision != "bf16":

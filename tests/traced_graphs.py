@@ -10,6 +10,7 @@ import torch
 from torch.utils._pytree import tree_leaves, tree_map_only
 
 from retracker.backends.gpu import GpuBackend
+from retracker.backends.replay import Replayer
 from retracker.geometry.coords import holding_constants
 from retracker.graphs import WithoutWaits
 
@@ -83,6 +84,7 @@ def as_on_cuda(recorder=TracedGraphs):
     """Tracking has the backend of NVIDIA's GPUs, with graphs and batches, but on the CPU's tensors."""
     with pytest.MonkeyPatch.context() as changes:
         changes.setattr("retracker.backends.choice.backend_for", GpuBackend)
+        changes.setattr("retracker.devices.takes_batches", lambda _: True)
         changes.setattr("retracker.backends.gpu.recorder_for", recorder)
         changes.setattr("retracker.backends.gpu._kept", WeakKeyDictionary())
         changes.setattr(
@@ -90,3 +92,20 @@ def as_on_cuda(recorder=TracedGraphs):
         )  # the same batches, however busy the machine
         changes.setattr("torch.nn.functional.one_hot", one_hot)
         yield
+
+
+@contextmanager
+def noted_batches(most=32):
+    """``as_on_cuda`` without graphs, and with plenty of memory; yields the size of each batch."""
+
+    def run(replayer, name, function, videos):
+        sizes.append(len(videos))
+        return usual(replayer, name, function, videos)
+
+    sizes, usual = [], Replayer.run
+    with as_on_cuda(), pytest.MonkeyPatch.context() as changes:
+        changes.setattr("retracker.backends.replay.CAPTURED_AT", 10**6)
+        changes.setattr("retracker.backends.gpu.fitting_videos", lambda *_: most)
+        changes.setattr("retracker.benchmarks.batches.free_memory", lambda: 2**40)
+        changes.setattr(Replayer, "run", run)
+        yield sizes

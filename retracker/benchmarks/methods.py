@@ -89,17 +89,21 @@ class NetMethod:
         """The file of ``ckpt``. The hub is asked for it once, not for each video."""
         return checkpoint.resolve(self.ckpt)
 
-    def net(self) -> nn.Module:
+    @cached_property
+    def place(self) -> torch.device:
+        """The device. Finding it changes the filters of warnings, which a batch's threads must not do."""
+        return device_of(self.device)
+
+    def net(self) -> ReTracker:
         """The net in eval mode, on its device, in float32; the one loaded last is kept."""
-        place = str(device_of(self.device))
+        place = str(self.place)
         if self.ckpt == UNTRAINED:
             parts = (self.model, self.pretrained, self.cache_dir, self.seed)
             net = _untrained(json.dumps(parts, sort_keys=True), place)
         else:
             path = self.file.resolve()
             net = _trained(path, path.stat().st_mtime_ns, place)
-        check_tracker(net, self.ckpt)
-        return net
+        return check_tracker(net, self.ckpt)
 
     @property
     def independent_points(self) -> bool:
@@ -108,7 +112,7 @@ class NetMethod:
 
     def autocast(self) -> AbstractContextManager:
         """The context in which the net runs."""
-        return autocast(device_of(self.device), self.precision)
+        return autocast(self.place, self.precision)
 
 
 # Several benchmarks in a row use the same net; of each kind the last one is kept.
@@ -255,13 +259,14 @@ def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
     kind = benchmark.kind
     chosen, turns = load_method(cfg[kind]), list(cfg.rotations)
     if isinstance(chosen.method, NetMethod):
-        check_independence(cast(ReTracker, chosen.method.net()))
+        check_independence(chosen.method.net())
     if cfg.diagnose:
         chosen = diagnosed(chosen, benchmark, is_rotated=turns != [0])
     if turns != [0]:
         if kind != "tracker":
             raise ValueError(f"rotations: {benchmark.name} has pairs of images, and only videos are rotated")
-        chosen = NamedMethod(
+        chosen = replace(
+            chosen,
             name=f"{chosen.name} x {len(turns)} rotations",
             method=rotated(cast(Tracker, chosen.method), turns),
             settings={**chosen.settings, "rotations": turns},
@@ -308,7 +313,8 @@ def load_method(node: DictConfig) -> NamedMethod:
         recorded["code"] = code
     if points_interact(method.method):
         recorded["group_size"] = settings.get("group_size") or ALL
-    return replace(method, settings=recorded)
+    net = method.method.net if isinstance(method.method, RetrackerTracker) else None
+    return replace(method, settings=recorded, net=net)
 
 
 def _stored_configs(method: object) -> Iterator[object]:

@@ -17,6 +17,7 @@ from torch import Tensor
 from retracker.data.storage import Storage
 from retracker.media.sources import FrameSource
 from retracker.stages.positions import Stages
+from retracker.stages.tracker import ReTracker
 from retracker.types import FrameTracks, TensorStruct, Tracks
 
 Scores = Mapping[str, float]  # by metric; NaN where a metric is undefined
@@ -117,6 +118,8 @@ class NamedMethod:
     name: str
     method: Tracker | Matcher
     settings: Mapping[str, Any] = field(default_factory=dict)  # what it was built from; stored with results
+    # Gives the net of a tracker that is ReTracker. Several threads may call such a method at once.
+    net: Callable[[], ReTracker] | None = None
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,7 @@
 """Run methods over the items of a benchmark: in parallel, resumable, and with the same result each time.
 
+On NVIDIA's GPUs ReTracker tracks a batch of videos at once, and its rounding depends on which they are.
+
 The folder of an evaluation holds:
 
     run.json                        what is evaluated, with which methods, code and versions
@@ -17,9 +19,10 @@ import shutil
 import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, cast
 
@@ -27,6 +30,8 @@ import cv2
 import numpy as np
 import torch
 
+from retracker import devices
+from retracker.benchmarks.batches import Job, demand_of, in_batches
 from retracker.benchmarks.causes import Diagnosis, causes_of, diagnose, pooled
 from retracker.benchmarks.protocol import Benchmark, NamedMethod, Scores
 from retracker.benchmarks.tracking import TrackBenchmark
@@ -110,20 +115,64 @@ class Evaluation:
 
         Raises what reading an item raises, and ValueError for a malformed answer.
         """
-        for index in self.indices[rank::world_size]:
+        indices = self.indices[rank::world_size]
+        batched = [method for method in self.methods if method.net and devices.takes_batches(method.net())]
+        for index in indices:
             item, alone = None, self.points_alone.get(index)
             for method in self.methods:
+                if not alone and any(method is other for other in batched):  # a check compares single runs
+                    continue
                 record = self._record(method, index)
                 if record is None or (alone and record["points_alone"] != alone):
                     item = self.benchmark.read(index) if item is None else item
-                    self._evaluate(method, index, item, rank)
+                    start = time.perf_counter()
+                    answer = self.answer(method, item)
+                    self._store(method, index, item, answer, time.perf_counter() - start, rank)
                 progress()
+        for method in batched:
+            self._run_batches(method, [n for n in indices if not self.points_alone.get(n)], rank, progress)
 
-    def _evaluate(self, method: NamedMethod, index: int, item: Any, rank: int) -> None:
+    def _run_batches(
+        self, method: NamedMethod, indices: Sequence[int], rank: int, progress: Callable[[], None]
+    ) -> None:
+        """Evaluate ReTracker, which draws no random numbers, on several videos at once.
+
+        An item's time is that since the last one ended, without reading and scoring, during which the batch
+        stands still. So the times add up to that of the whole batch. After an error, no item is begun.
+        """
+        assert method.net is not None
+        errors: list[Exception] = []
+        start = time.perf_counter()
+
+        def jobs() -> Iterator[Job]:
+            nonlocal start
+            for index in takewhile(lambda _: not errors, indices):
+                paused = time.perf_counter()
+                item = None if self._record(method, index) else self.benchmark.read(index)
+                start += time.perf_counter() - paused
+                if item is None:
+                    progress()
+                    continue
+                is_held = isinstance(item.video, torch.Tensor)
+                demand = demand_of(item.video.shape, item.tracks.shape[1], is_held=is_held)
+                yield Job((index, item), partial(self.benchmark.run_method, method.method, item), demand)
+
+        with closing(in_batches([method.net()], jobs())) as outcomes:
+            for (index, item), answer in outcomes:
+                if isinstance(answer, Exception):
+                    errors.append(answer)
+                    continue
+                self._store(method, index, item, answer, time.perf_counter() - start, rank)
+                progress()
+                start = time.perf_counter()
+        if errors:
+            raise errors[0]
+
+    def _store(
+        self, method: NamedMethod, index: int, item: Any, answer: Any, seconds: float, rank: int
+    ) -> None:
         """Write an item's prediction, then its record, then how long the answer took."""
-        benchmark, alone, start = self.benchmark, self.points_alone.get(index, 0), time.perf_counter()
-        answer = self.answer(method, item)
-        seconds = time.perf_counter() - start
+        benchmark, alone = self.benchmark, self.points_alone.get(index, 0)
         seed_all()
         scores, moved = benchmark.score(item, answer), 0.0
         if alone:

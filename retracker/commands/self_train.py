@@ -101,13 +101,13 @@ def label(arguments: Namespace, out: Path) -> None:
     check_folder("--out", out)
     labeller = Labeller(teachers, recipe, out)
     damaged = []
+
+    def on_damage(video: Path, error: Exception) -> None:
+        complain(f"retracker self-train {arguments.action}", error)
+        damaged.append(video.name)
+
     with progress_bar("labelling", None, "clips") as progress:
-        for video in videos:
-            try:
-                labeller.label(video, progress)
-            except (ValueError, OSError) as error:
-                complain(f"retracker self-train {arguments.action}", error)
-                damaged.append(video.name)
+        labeller.label(videos, progress, on_damage)
     print_labels(out, len(videos), damaged)
     if videos and len(damaged) == len(videos):
         raise ValueError(f"none of the {len(videos)} videos could be labelled to its end")

@@ -6,8 +6,10 @@ visible. Only the part of a track that leads back to the query is verified.
 
 import hashlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import cast
 
@@ -18,6 +20,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
+from retracker.benchmarks.batches import Job, demand_of, in_batches
 from retracker.benchmarks.protocol import NamedMethod, Tracked, Tracker
 from retracker.data.recordings import in_frame
 from retracker.geometry.coords import rescale, scale_256
@@ -25,7 +28,7 @@ from retracker.labelling.films import Cutting, cut_film
 from retracker.matching.matcher import corner_points, grid_points
 from retracker.media.files import write_npz, write_text
 from retracker.media.resizing import finest_size, resize
-from retracker.media.sources import open_frames, pictures_in
+from retracker.media.sources import FrameSource, open_frames, pictures_in
 from retracker.media.video import count_frames, write_video
 from retracker.types import TensorStruct, stack, where
 from retracker.visualize.drawing import to_array
@@ -215,6 +218,21 @@ class Recipe:
             raise ValueError(f"held_out: expected a share from 0 to below 1, got {self.held_out}")
 
 
+@dataclass(kw_only=True)
+class _Film:
+    """A video that is being labelled."""
+
+    path: Path
+    unfinished: int = 1  # its clips that are being labelled, and the cutting of further ones
+    is_damaged: bool = False
+    done: Callable[[], None] = lambda: None  # notes that it has been labelled to its end
+
+    def finish_one(self) -> None:
+        self.unfinished -= 1
+        if not (self.unfinished or self.is_damaged):
+            self.done()
+
+
 class Labeller:
     """Cuts videos into clips and writes their labels as ``tracks_folder`` reads them; skips finished work.
 
@@ -226,7 +244,7 @@ class Labeller:
     """
 
     def __init__(self, teachers: Sequence[NamedMethod], recipe: Recipe, root: Path) -> None:
-        self.teachers = {teacher.name: cast(Tracker, teacher.method) for teacher in teachers}
+        self.teachers = {teacher.name: teacher for teacher in teachers}
         self.recipe, self.root, quorum = recipe, root, recipe.agreement.quorum
         if quorum > len(self.teachers):
             raise ValueError(f"quorum: {quorum} teachers cannot agree where there are {len(self.teachers)}")
@@ -242,17 +260,72 @@ class Labeller:
                     f"not {_brief(settings.get(key))}: name another folder, or the same settings"
                 )
 
-    def label(self, path: Path, progress: Callable[[], None]) -> None:
-        """Label a video or a folder of frames, calling ``progress`` after each clip.
+    def label(
+        self,
+        paths: Sequence[Path],
+        progress: Callable[[], None],
+        on_damage: Callable[[Path, Exception], None],
+    ) -> None:
+        """Label videos or folders of frames, calling ``progress`` after each clip; on a GPU, in batches.
 
-        Raises ValueError or OSError where it is damaged; clips before that are kept.
+        ``on_damage`` is told once of each that raises ValueError or OSError; its clips before that are kept.
         """
-        name, recipe = folder_name(path), self.recipe
+
+        @contextmanager
+        def minding_damage(film: _Film) -> Iterator[None]:
+            try:
+                yield
+            except (ValueError, OSError) as error:
+                was_damaged, film.is_damaged = film.is_damaged, True
+                if not was_damaged:
+                    on_damage(film.path, error)
+
+        def jobs() -> Iterator[Job[_Film, None]]:
+            for path in paths:
+                with minding_damage(film := _Film(path=path)):
+                    yield from self._jobs_of(film, progress)
+                    film.finish_one()
+
+        nets = [teacher.net() for teacher in self.teachers.values() if teacher.net]
+        with closing(in_batches(nets, jobs())) as outcomes:
+            for film, error in outcomes:
+                with minding_damage(film):
+                    if error is not None:
+                        raise error
+                    progress()
+                    film.finish_one()
+
+    def _jobs_of(self, film: _Film, progress: Callable[[], None]) -> Iterator[Job[_Film, None]]:
+        """Cut a video, and yield the work on each clip that needs any."""
+        path, recipe = film.path, self.recipe
+        name = folder_name(path)
         done = self.root / "films" / f"{name}.json"
         if done.exists():
             return
         source = open_frames(path)
         total = source.declared() if path.is_dir() else count_frames(path) or None
+        for part, first, clip, skip in self._clips_of(source, total):
+            file = self.root / part / name / f"{first:06d}.json"
+            record: dict[str, object] = {"film": path.name, "first": first, "frames": len(clip)}
+            if skip and not file.exists():
+                write_json(file, record | {"outcome": skip})
+            if file.exists():
+                progress()
+                continue
+            rng = np.random.default_rng((recipe.seed, int(name.rpartition("-")[2], 16), first))
+            video = torch.stack(list(clip))
+            work = self._begin_clip(video, source.fps, file, record, rng)
+            film.unfinished += 1
+            yield Job(film, work, demand_of(video.shape, recipe.points))
+            if film.is_damaged:
+                return
+        film.done = partial(write_json, done, {"film": path.name, "frames": total})
+
+    def _clips_of(
+        self, source: FrameSource, total: int | None
+    ) -> Iterator[tuple[str, int, Sequence[Tensor], str]]:
+        """Those of ``cut_film`` that are taken, each after the part that it belongs to."""
+        recipe = self.recipe
         border = None if total is None else round((1 - recipe.held_out) * total)
         frames = (
             (time, resize(frame, finest_size((frame.shape[1], frame.shape[2]), recipe.max_size)))
@@ -268,27 +341,41 @@ class Labeller:
                 if taken[part] >= recipe.most_clips or first - start < taken[part] * spacing:
                     continue
             taken[part] += not skip
-            file = self.root / part / name / f"{first:06d}.json"
-            if not file.exists():
-                rng = np.random.default_rng((recipe.seed, int(name.rpartition("-")[2], 16), first))
-                record: dict[str, object] = {"film": path.name, "first": first, "frames": len(clip)}
-                record |= {"outcome": skip} if skip else self._label_clip(clip, source.fps, file, rng)
-                write_json(file, record)
-            progress()
-        write_json(done, {"film": path.name, "frames": total})
+            yield part, first, clip, skip
+
+    def _begin_clip(
+        self,
+        video: Tensor,
+        fps: float | None,
+        file: Path,
+        record: dict[str, object],
+        rng: np.random.Generator,
+    ) -> Callable[[], None]:
+        """Ask the teachers that no batch can run; returns the rest of the work, which ends with ``file``."""
+        queries = choose_queries(video, self.recipe.points, rng)
+        if not len(queries):
+            nothing = {"points": 0, "kept points": 0, "places": {}, "outcome": "too few points"}
+            return partial(write_json, file, record | nothing)
+
+        def ask(teacher: NamedMethod) -> TeacherTracks:
+            return track_both_ways(cast(Tracker, teacher.method), video, queries, self.recipe.checks)
+
+        given = {name: ask(teacher) for name, teacher in self.teachers.items() if teacher.net is None}
+
+        def finish() -> None:
+            answers = [given[name] if name in given else ask(one) for name, one in self.teachers.items()]
+            write_json(file, record | self._label_clip(video, answers, fps, file))
+
+        return finish
 
     def _label_clip(
-        self, frames: Sequence[Tensor], fps: float | None, file: Path, rng: np.random.Generator
-    ) -> Mapping[str, object]:
+        self, video: Tensor, answers: Sequence[TeacherTracks], fps: float | None, file: Path
+    ) -> dict[str, object]:
         """Label a clip, write it beside ``file`` unless it is rejected, and return its statistics."""
-        recipe, video = self.recipe, torch.stack(list(frames))
-        queries = choose_queries(video, recipe.points, rng)
-        if not len(queries):
-            return {"points": 0, "kept points": 0, "places": {}, "outcome": "too few points"}
-        answers = [track_both_ways(t, video, queries, recipe.checks) for t in self.teachers.values()]
+        recipe = self.recipe
         labels, verdicts = agree(answers, recipe.agreement, scale_256(video))
         kept = labels.located.any(0)
-        record = {"points": len(queries), "kept points": int(kept.sum()), "places": verdicts}
+        record = {"points": len(kept), "kept points": int(kept.sum()), "places": verdicts}
         if kept.sum() < recipe.least_points:
             return record | {"outcome": "too few points"}
         video, labels = shrink_clip(video, labels.map(lambda x: x[:, kept]), recipe.size)

@@ -1,5 +1,6 @@
 """Build the trackers that a list such as ``tiny,tiny@384,lucas_kanade,runs/last.ckpt`` names."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import torch
@@ -59,7 +60,9 @@ def _from_checkpoint(name: str, device: torch.device) -> NamedMethod:
         return Tracked(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
 
     settings = {"sha256": file_digest(path), "image_size": image_size}
-    return NamedMethod(name="/".join(Path(name).parts[-2:]), method=method, settings=settings)
+    return NamedMethod(
+        name="/".join(Path(name).parts[-2:]), method=method, settings=settings, net=lambda: net
+    )
 
 
 def _from_yaml(path: Path, device: str) -> NamedMethod:
@@ -70,7 +73,7 @@ def _from_yaml(path: Path, device: str) -> NamedMethod:
         cfg.tracker.method.settings.single_point = False
     OmegaConf.resolve(cfg)
     try:
-        return load_method(cfg.tracker)
+        return replace(load_method(cfg.tracker), net=None)  # of its kind only one is kept loaded
     except InstantiationException as error:
         if isinstance(error.__cause__, ValueError | OSError):
             raise error.__cause__ from None

@@ -1,12 +1,16 @@
 """Videos in, labelled clips out: where videos are cut, which points are chosen, what is written."""
 
+import threading
 from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
+from small_net import small_net
 from toys import film, numbered, pan, teacher
+from traced_graphs import noted_batches
 
+from retracker import track
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.labelling import labeller
@@ -90,7 +94,11 @@ def movie(tmp_path):
 
 def label(root, movie, method=None, **changes):
     teachers = [NamedMethod(name="stay", method=method or teacher())]
-    labeller.Labeller(teachers, replace(RECIPE, **changes), root).label(movie, lambda: None)
+    labeller.Labeller(teachers, replace(RECIPE, **changes), root).label([movie], lambda: None, raise_it)
+
+
+def raise_it(_path, error):
+    raise error
 
 
 def firsts(root, part="train"):
@@ -136,6 +144,36 @@ def test_a_run_that_is_killed_goes_on_and_what_is_done_is_not_done_again(tmp_pat
     label(tmp_path / "broken", movie, dies)  # asks nobody
     assert first.stat().st_mtime_ns == left
     assert list(contents(tmp_path / "whole")) == list(contents(tmp_path / "broken"))
+
+
+def test_a_gpu_labels_the_clips_of_several_films_as_a_batch(tmp_path):
+    def ours(video, queries):
+        track(net, video[:1], [[0, 20, 20]], image_size=32, group_size=1)
+        return teacher()(video, queries)
+
+    def peer(video, queries):
+        assert threading.current_thread() is threading.main_thread()
+        return teacher()(video, queries)
+
+    def label_all(root, method):
+        damaged = []
+        teachers = [NamedMethod(name="a", method=method, net=lambda: net), NamedMethod(name="b", method=peer)]
+        labeller.Labeller(teachers, replace(RECIPE, held_out=0.0), root).label(
+            films, lambda: None, lambda path, _: damaged.append(path.name)
+        )
+        return damaged, list(contents(root))
+
+    net = small_net()
+    films = [
+        film(tmp_path / "a.mp4", pan(6)),
+        tmp_path / "gone.mp4",
+        film(tmp_path / "b.mp4", pan(6, seed=1)),
+    ]
+    expected = label_all(tmp_path / "alone", teacher())
+    with noted_batches() as sizes:
+        assert label_all(tmp_path / "together", ours) == expected
+    assert max(sizes) == 2 and expected[0] == ["gone.mp4"]
+    assert len(list(tmp_path.glob("together/films/*"))) == 2
 
 
 def test_why_a_clip_was_not_kept_is_written_down(tmp_path):
