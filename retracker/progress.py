@@ -46,6 +46,23 @@ class Measurement(NamedTuple):
 Observer = Callable[[Measurement], str]  # returns a remark to stand beside the bar
 # Like the stream that bars are written to, it belongs to their surroundings, and not to the work they show.
 _OBSERVER: ContextVar[Observer] = ContextVar("observer", default=lambda _: "")
+_TITLE: ContextVar[str] = ContextVar("title", default="")
+
+
+@contextmanager
+def titled(title: str) -> Iterator[None]:
+    """Mark this thread's work as one of several that share the terminal: it has a title, and no bars."""
+    token = _TITLE.set(title)
+    try:
+        yield
+    finally:
+        _TITLE.reset(token)
+
+
+def with_title(text: str) -> str:
+    """Put the title of this thread's work, if it has one, before each line."""
+    title = _TITLE.get()
+    return "\n".join(f"[{title}] {line}" for line in text.splitlines()) if title else text
 
 
 @contextmanager
@@ -77,7 +94,7 @@ def progress_bar(
     observed.
     """
     console = Console(stderr=True, force_terminal=always or None, force_jupyter=False)
-    is_job = multiprocessing.parent_process() is not None  # jobs share their terminal
+    is_job = multiprocessing.parent_process() is not None or bool(_TITLE.get())  # jobs share their terminal
     has_bar = always or (console.is_terminal and not is_job)
     columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
     started = reported = time.monotonic()

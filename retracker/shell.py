@@ -25,7 +25,7 @@ from retracker.media.resizing import SHORTEST_PX
 from retracker.progress import progress_bar as progress_bar
 from retracker.progress import share_bar as share_bar
 from retracker.progress import with_progress as with_progress
-from retracker.progress import write_line
+from retracker.progress import with_title, write_line
 from retracker.stages.encoding import can_carry
 from retracker.tracking.checks import check_tracker
 
@@ -81,7 +81,10 @@ def attempt(program: str, action: Callable[[], int | None], where: str = "") -> 
 
 @contextmanager
 def quietly() -> Iterator[None]:
-    """Drop the remarks, warnings and failures of a look ahead. The work itself will report them."""
+    """Drop the remarks, warnings and failures of a look ahead. The work itself will report them.
+
+    It silences all threads, so it must not be used while a batch runs.
+    """
     with suppress(*FAILURES), redirect_stdout(StringIO()), warnings.catch_warnings(action="ignore"):
         yield
 
@@ -94,7 +97,7 @@ def complain(program: str, error: Exception | str) -> None:
 def say(line: str) -> None:
     """Write one line for the user; what the terminal's encoding lacks, as in a file's name, is escaped."""
     encoding = sys.stdout.encoding or "utf-8"
-    line = line.encode(encoding, "backslashreplace").decode(encoding)
+    line = with_title(line).encode(encoding, "backslashreplace").decode(encoding)
     write_line(sys.stdout, line)
 
 
@@ -196,8 +199,13 @@ def interruptible() -> Iterator[Stop]:
 
     def on_ctrl_c(*_: object) -> None:
         nonlocal code
-        signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.signal(signal.SIGINT, on_second_ctrl_c)
         code = code or INTERRUPTED
+
+    def on_second_ctrl_c(*_: object) -> None:
+        nonlocal code
+        code = STOPPED  # for other threads, which would go on drawing their videos
+        raise KeyboardInterrupt
 
     def on_ending(number: int, _: object) -> None:
         nonlocal code

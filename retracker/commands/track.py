@@ -18,7 +18,8 @@ from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.study.batch import covering, detecting, measuring, studies
 from retracker.study.batch.corrections import corrected_videos
-from retracker.study.batch.many_videos import PROGRAM, Batch, title_of
+from retracker.study.batch.jobs import PROGRAM
+from retracker.study.batch.many_videos import Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
 from retracker.study.results.inputs import Video, is_live, videos_named

@@ -1,8 +1,6 @@
 """``--device``: what "auto" finds, and that the commands work on a GPU, which a stand-in plays."""
 
 import shutil
-from argparse import Namespace
-from pathlib import Path
 
 import pytest
 import torch
@@ -11,14 +9,13 @@ from skimage import data
 from small_fitting import fitting_on, part_of
 from stand_in_gpu import GPU, StandInGpu
 
-from retracker import devices, host, load, shell
+from retracker import devices, load, shell
 from retracker.__main__ import main
-from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.options import training_overrides
 from retracker.stages import pipeline
-from retracker.study.batch import jobs, one_video, points
+from retracker.study.batch import points
 from retracker.training.parts.fitting import Fitting
 
 
@@ -68,56 +65,6 @@ def test_apples_gpu_tracks_but_does_not_train_without_gradients(monkeypatch):
 )
 def test_a_training_is_told_its_device(device, expected):
     assert training_overrides(device) == expected
-
-
-@pytest.mark.parametrize(
-    ("num_points", "threads", "options", "expected"),
-    [
-        (100, 2, {}, "cpu"),
-        (400, 2, {}, GPU.type),
-        (100, 1, {}, GPU.type),
-        (100, 2, {"device": str(GPU)}, GPU.type),
-        (100, 2, {"precision": "bf16"}, GPU.type),
-    ],
-)
-def test_auto_leaves_few_points_to_the_cpu(num_points, threads, options, expected, net, monkeypatch):
-    monkeypatch.setattr(shell, "best_device", lambda: str(GPU))
-    monkeypatch.setattr(accelerate, "has_avx2", lambda: True)
-    torch.set_num_threads(threads)
-    net.fast_cpu = True
-    usual = {"device": "auto", "compile": False, "precision": "fp32", "image_size": None}
-    with StandInGpu():
-        shell.move_to_faster_device(net.to(GPU), Namespace(**usual | options), num_points)
-        assert devices.net_device(net).type == expected
-
-
-@pytest.mark.parametrize(("points_of_b", "expected"), [(2, ("cpu", 2, True)), (200, ("auto", 1, False))])
-def test_videos_with_few_points_get_jobs_on_the_cpu(points_of_b, expected, video, net, monkeypatch):
-    def in_jobs(work, titles, num_jobs, _stop, *, on_cpu):
-        chosen.append((work.__self__.args.device, num_jobs, on_cpu))
-        return [(index, one_video.Outcome("failed", code=2)) for index in range(len(titles))]
-
-    chosen = []
-    for name, num_points in (("a", 2), ("b", points_of_b)):
-        shutil.copy(video, f"{name}.mp4")
-        Path(f"labeled-data/{name}").mkdir(parents=True)
-        parts = "".join(f",p{n},p{n}" for n in range(num_points))
-        rows = ["scorer" + ",me,me" * num_points, f"bodyparts{parts}", "coords" + ",x,y" * num_points]
-        rows.append(f"labeled-data/{name}/img0.png" + ",20,30" * num_points)
-        Path(f"labeled-data/{name}/CollectedData_me.csv").write_text("\n".join(rows), encoding="utf-8")
-    monkeypatch.setattr(shell, "best_device", lambda: str(GPU))
-    monkeypatch.setattr(devices, "best_device", lambda: str(GPU))
-    monkeypatch.setattr(shell, "load", lambda _: net)
-    monkeypatch.setattr(accelerate, "has_avx2", lambda: True)
-    monkeypatch.setattr(host, "num_granted_cores", lambda: 2)
-    monkeypatch.setattr(jobs, "JOB_BYTES", 1)
-    monkeypatch.setattr(jobs, "JOB_FRAMES", 1)
-    monkeypatch.setattr(jobs, "in_jobs", in_jobs)
-    torch.set_num_threads(2)
-    net.fast_cpu = True
-    with StandInGpu():
-        main(["track", "a.mp4", "b.mp4", "--queries", "."])
-    assert chosen == [expected]
 
 
 def test_bf16_on_a_card_without_it_is_refused_once_for_all_videos(video, net, monkeypatch, capsys):

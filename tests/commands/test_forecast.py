@@ -48,6 +48,12 @@ def test_jobs_share_the_videos_but_not_one_video():
     assert begun(others, num_jobs=2).seconds_left() == pytest.approx(350)
 
 
+def test_the_videos_of_a_batch_advance_together():
+    forecast = begun([video(TRACKING), video(TRACKING)])
+    with forecast.working_on(0), forecast.working_on(1):
+        assert forecast.seconds_left() == pytest.approx(200)
+
+
 def test_frames_of_an_earlier_run_are_left_out():
     assert begun([], done=900).seconds_left() == pytest.approx(20)
 

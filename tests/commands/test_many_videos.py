@@ -108,16 +108,24 @@ def test_a_wait_that_is_interrupted_as_by_ctrl_c_on_windows_kills_no_job(run, mo
 
 
 @pytest.mark.parametrize(
-    ("cores", "gigabytes", "num_videos", "device", "expected"),
-    [(4, 64, 40, "cpu", 4), (4, 2.5, 40, "cpu", 2), (64, 99, 19, "cpu", 3), (4, 64, 40, "cuda", 1)],
+    ("cores", "gigabytes", "num_videos", "names", "expected"),
+    [
+        (4, 64, 40, "cpu", 4),
+        (4, 2.5, 40, "cpu", 2),
+        (64, 99, 19, "cpu", 3),
+        (4, 64, 40, "cuda", 1),
+        (4, 64, 40, "cuda:0 cuda:1 cuda:2", 3),
+        (4, 64, 2, "cuda:0 cuda:1 cuda:2", 1),
+    ],
 )
 @pytest.mark.usefixtures("folder")
 def test_jobs_are_as_many_as_cores_memory_and_work_allow(
-    monkeypatch, cores, gigabytes, num_videos, device, expected
+    monkeypatch, cores, gigabytes, num_videos, names, expected
 ):
     monkeypatch.setattr(host, "num_granted_cores", lambda: cores)
     monkeypatch.setattr(jobs, "free_memory", lambda: int(gigabytes * 2**30))
-    assert jobs.default_num_jobs([Video("clip.mp4")] * num_videos, WHOLE, torch.device(device)) == expected
+    devices = [torch.device(name) for name in names.split()]
+    assert jobs.default_num_jobs([Video("clip.mp4")] * num_videos, WHOLE, devices) == expected
 
 
 @pytest.mark.parametrize(

@@ -210,13 +210,6 @@ def test_a_share_is_counted_without_its_total(capsys, monkeypatch):
     assert capsys.readouterr().err == "learning: 1 %\n"
 
 
-def test_a_stream_keeps_the_gpu_even_for_one_point(folder, run, monkeypatch):
-    asked = []
-    monkeypatch.setattr(shell, "move_to_faster_device", lambda *arguments: asked.append(arguments))
-    assert run("track --points 0,20,30 --save npz --max-frames 1", (folder / "clip.mp4").as_uri()) == 0
-    assert not asked
-
-
 def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, capsys, monkeypatch):
     """A file behind a URL is played at its own speed: frames that come too fast are left out."""
     url = (folder / "clip.mp4").as_uri()  # file://...

@@ -114,7 +114,7 @@ def _part(text: str) -> tuple[int, int]:
 
 def _add_jobs(parser: OneLineParser) -> None:
     add = parser.add_argument
-    jobs = "videos that are tracked at once (default: as many as the cores and the memory allow)"
+    jobs = "processes that share the videos (default: one for each GPU, or as the cores and memory allow)"
     add("--jobs", type=positive, metavar="N", help=jobs)
     add("--part", type=_part, metavar="K/N", help="only every N-th video, from the K-th on: for job arrays")
 

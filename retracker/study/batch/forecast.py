@@ -17,6 +17,7 @@ import torch
 from jaxtyping import Float
 
 from retracker import progress
+from retracker.benchmarks.batches import Demand
 from retracker.media.folders import is_video
 from retracker.media.sources import FrameSource
 from retracker.media.stills import Stills
@@ -42,6 +43,7 @@ ROW = np.dtype(
         ("timed", float, len(Stage)),  # the steps that took these seconds
         ("seconds", float, len(Stage)),
         ("other_seconds", float),  # outside the stages: to open the video, and to save its tables
+        ("is_running", float),
         ("is_over", float),
     ]
 )
@@ -53,6 +55,7 @@ class Workload:
 
     frames: Mapping[Stage, int] = field(default_factory=dict)
     num_pixels: int = 1  # of a frame
+    demand: Demand | None = None  # if it is to be tracked in a batch
 
 
 def stages_left(request: Request, name: str, *, is_checked: bool) -> list[Stage]:
@@ -99,15 +102,19 @@ class Forecast:
         """Estimate when the last job will end; None until enough has been measured."""
         rows = self._rows
         has_tracking = self._frames[self._is_pending, Stage.TRACKING].any()
-        if rows["seconds"][:, Stage.TRACKING if has_tracking else Stage.DRAWING].sum() < MEASURED_S:
+        is_running = (rows["is_running"] > 0) & self._is_pending
+        at_once = max(self._num_jobs, int(is_running.sum()))  # a GPU's job has a batch of them
+        measured = rows["seconds"][:, Stage.TRACKING if has_tracking else Stage.DRAWING].sum()
+        if measured * self._num_jobs / at_once < MEASURED_S:
             return None
         by_video = np.sum([self._steps_left(stage) * self._step_seconds(stage) for stage in Stage], axis=0)
         # The median leaves out a job's first video, for which loops are compiled.
         other_seconds = rows["other_seconds"][(rows["is_over"] > 0) & rows["timed"].any(1)]
-        by_video += median_low(other_seconds) if len(other_seconds) > self._num_jobs else 0.0
+        by_video += median_low(other_seconds) if len(other_seconds) > at_once else 0.0
 
-        ends = [0.0] * self._num_jobs
-        for seconds in by_video[self._is_pending].tolist():  # each goes to the job that is free first
+        ends = [0.0] * at_once
+        in_order = [*by_video[is_running].tolist(), *by_video[self._is_pending & ~is_running].tolist()]
+        for seconds in in_order:  # each goes to the place that is free first
             heapq.heapreplace(ends, ends[0] + seconds)
         return max(ends)
 
@@ -141,8 +148,12 @@ class Forecast:
             return self._remark
 
         started = monotonic()
-        with progress.observed_by(observe):
-            yield
+        self._rows["is_running"][index] = True
+        try:
+            with progress.observed_by(observe):
+                yield
+        finally:
+            self._rows["is_running"][index] = False
         self._rows["other_seconds"][index] = max(
             0, monotonic() - started - self._rows["seconds"][index].sum()
         )

@@ -1,14 +1,15 @@
-"""Several videos at once, each in a process of its own."""
+"""Several processes that share out the videos, each on its device."""
 
-import io
 import multiprocessing
 import signal
-import sys
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, redirect_stdout, suppress
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain
 from multiprocessing.connection import wait
-from typing import Any
+from typing import Any, NamedTuple
 
 import cv2
 import torch
@@ -25,15 +26,21 @@ JOB_BYTES, PIXEL_BYTES, FRAME_BYTES = 2**30, 200, 30 * FUSED_POSITION_BYTES
 JOB_FRAMES = 50  # fewer are not worth a process
 PROBED_PER_CORE = 4  # videos that are looked at to choose the number of jobs
 POLL_S = 0.1
+PROGRAM = "retracker track"
+
+# Works on the numbers of videos of one kind, which it takes as it has room; yields each with its outcome.
+type Work[Outcome] = Callable[[Iterator[int], Stop], Iterator[tuple[int, Outcome]]]
 
 
-def default_num_jobs(videos: Sequence[Video], window: Window, device: torch.device) -> int:
-    """As many as the cores, the CPU quota and the memory allow, and as the videos keep busy.
+def default_num_jobs(videos: Sequence[Video], window: Window, devices: Sequence[torch.device]) -> int:
+    """As many as the cores, the CPU quota and the memory allow, and as the videos keep busy; one for a GPU.
 
     One process uses several cores less well than a process for each does.
     """
     cores = host.num_granted_cores()
-    if min(cores, len(videos)) == 1 or device.type != "cpu" or any(is_live(video.where) for video in videos):
+    if devices[0].type != "cpu":
+        cores = min(cores, len(devices))
+    if min(cores, len(videos)) == 1 or any(is_live(video.where) for video in videos):
         return 1
     probed = videos[: PROBED_PER_CORE * cores]
     lengths, areas = [1], [0]
@@ -50,87 +57,169 @@ def default_num_jobs(videos: Sequence[Video], window: Window, device: torch.devi
 
 
 def in_jobs[Outcome](
-    work: Callable[[int, Stop], Outcome], titles: Sequence[str], num_jobs: int, stop: Stop, *, on_cpu: bool
+    work_on: Callable[[torch.device], Work[Outcome]],
+    kinds: Sequence[Hashable],
+    devices: Sequence[torch.device],
+    stop: Stop,
 ) -> Iterator[tuple[int, Outcome | ChildProcessError]]:
-    """Call ``work`` with the number of each title; yields that and its outcome, or why its process died.
+    """Work on videos of these kinds, with a job for each entry of ``devices``.
 
-    Nothing is begun once ``stop`` says so. In a process, what ``work`` prints follows its title.
+    Yields the number of each with its outcome, or with why its process died. Nothing is begun once ``stop``
+    says so.
     """
-    threads = max(1, min(torch.get_num_threads(), host.num_granted_cores() // num_jobs))
-    if num_jobs > 1:
-        yield from _Pool(work, titles, threads, on_cpu=on_cpu).run(num_jobs, stop)
+    threads = max(1, min(torch.get_num_threads(), host.num_granted_cores() // len(devices)))
+    waiting = _Waiting(kinds)
+    if len(devices) > 1:
+        yield from _Pool(work_on, waiting, devices, threads).run(stop)
         return
     torch.set_num_threads(threads)
-    for index in range(len(titles)):
-        yield index, work(index, stop)
-        if stop():
-            return
+    yield from _kind_by_kind(
+        work_on(devices[0]), waiting.take(None), lambda like: None if stop() else waiting.take(like), stop
+    )
+
+
+def _kind_by_kind[Outcome](
+    work: Work[Outcome], first: int | None, take: Callable[[int | None], int | None], stop: Stop
+) -> Iterator[tuple[int, Outcome]]:
+    while first is not None:
+        yield from work(chain([first], iter(partial(take, first), None)), stop)
+        first = take(None)
+
+
+class _Waiting:
+    """The numbers of the videos that no job has yet."""
+
+    def __init__(self, kinds: Sequence[Hashable]) -> None:
+        self._kinds = kinds
+        self._queues: dict[Hashable, deque[int]] = {kind: deque() for kind in kinds}
+        for index, kind in enumerate(kinds):
+            self._queues[kind].append(index)
+
+    def __bool__(self) -> bool:
+        return any(self._queues.values())
+
+    def take(self, like: int | None) -> int | None:
+        """The next of the kind of a video, or with None of any kind."""
+        queues = self._queues.values() if like is None else [self._queues[self._kinds[like]]]
+        return next((queue.popleft() for queue in queues if queue), None)
+
+    def put_back(self, index: int) -> None:
+        self._queues[self._kinds[index]].appendleft(index)
+
+
+class _Wants(NamedTuple):
+    """A job's request for a video."""
+
+    like: int | None
+
+
+class _CannotBegin(NamedTuple):
+    """What a job says if the model cannot be loaded on its device, as when another program fills that."""
+
+    cause: str
+
+
+@dataclass
+class _Job:
+    process: Any
+    device: torch.device
+    indices: list[int] = field(default_factory=list)  # that it is working on
 
 
 class _Pool:
     """Unlike the standard library's pools, it goes on when a process dies, and tells whose work that was."""
 
-    def __init__(self, work: Callable, titles: Sequence[str], threads: int, *, on_cpu: bool) -> None:
+    def __init__(
+        self, work_on: Callable, waiting: _Waiting, devices: Sequence[torch.device], threads: int
+    ) -> None:
         # A fork saves seconds of importing. CUDA and OpenMP's threads do not survive one.
-        method = host.worker_start_method() if on_cpu and threads == 1 else "spawn"
+        method = host.worker_start_method() if devices[0].type == "cpu" and threads == 1 else "spawn"
         self._context: Any = multiprocessing.get_context(method)
         self._stop_code = self._context.RawValue("i", 0)
-        self._arguments = (work, titles, threads, self._stop_code)
-        self._waiting = deque(range(len(titles)))
-        self._processes: dict[Any, Any] = {}  # by their pipes
-        self._busy: dict[Any, int] = {}  # the number that each is working on
+        self._arguments = (work_on, threads, self._stop_code)
+        self._waiting = waiting
+        self._vacant = deque(devices)  # an entry for each job that has no process
+        self._jobs: dict[Any, _Job] = {}  # by their pipes
 
-    def run(self, num_jobs: int, stop: Stop) -> Iterator[tuple[int, Any]]:
+    def run(self, stop: Stop) -> Iterator[tuple[int, Any]]:
         try:
-            while self._busy or self._has_work():
-                while len(self._busy) < num_jobs and self._has_work():
-                    self._hand_over(self._start())
-                ready = _readable(list(self._busy))
+            while self._has_work() or any(job.indices for job in self._jobs.values()):
+                while self._vacant and self._has_work():
+                    self._hand_over(self._start(self._vacant.popleft()), None)
+                ready = _readable(list(self._jobs))
                 self._stop_code.value = self._stop_code.value or stop()
-                yield from map(self._collect, ready)
+                for pipe in ready:
+                    yield from self._collect(pipe)
         finally:
-            for pipe, process in self._processes.items():
-                process.kill()  # it is idle, unless Ctrl-C was pressed twice
-                process.join()
+            for pipe, job in self._jobs.items():
+                job.process.kill()  # it is idle, unless Ctrl-C was pressed twice
+                job.process.join()
                 pipe.close()
 
     def _has_work(self) -> bool:
         return bool(self._waiting) and not self._stop_code.value
 
-    def _start(self) -> Any:
+    def _start(self, device: torch.device) -> Any:
         pipe, other_end = self._context.Pipe()
-        process = self._context.Process(target=_serve, args=(other_end, *self._arguments))
+        process = self._context.Process(target=_serve, args=(other_end, device, *self._arguments))
         process.start()
         other_end.close()
-        self._processes[pipe] = process
+        self._jobs[pipe] = _Job(process, device)
         return pipe
 
-    def _hand_over(self, pipe: Any) -> None:
-        self._busy[pipe] = self._waiting.popleft()
+    def _hand_over(self, pipe: Any, like: int | None) -> None:
+        index = self._waiting.take(like) if self._has_work() else None
+        if index is not None:
+            self._jobs[pipe].indices.append(index)
         with suppress(OSError):  # it has died, which ``_collect`` finds
-            pipe.send(self._busy[pipe])
+            pipe.send(index)
 
-    def _collect(self, pipe: Any) -> tuple[int, Any]:
-        index = self._busy.pop(pipe)
+    def _collect(self, pipe: Any) -> list[tuple[int, Any]]:
         try:
-            outcome = pipe.recv()
+            message = pipe.recv()
         except EOFError, OSError:
-            self._processes[pipe].join()
-            code = self._processes[pipe].exitcode
+            job = self._retire(pipe)
+            code = job.process.exitcode
+            if code == 0 and self._stop_code.value:  # before it had read its last number
+                return []
             how = f"was killed by signal {-code}; if memory ran out, lower --jobs" if code < 0 else "failed"
-            return index, ChildProcessError(f"its process {how}")
-        if self._has_work():
-            self._hand_over(pipe)
-        return index, outcome
+            return self._lose(job, f"its process {how}")
+        if isinstance(message, _CannotBegin):
+            return self._do_without(self._retire(pipe), message.cause)
+        if isinstance(message, _Wants):
+            self._hand_over(pipe, message.like)
+            return []
+        self._jobs[pipe].indices.remove(message[0])
+        return [message]
+
+    def _retire(self, pipe: Any) -> _Job:
+        job = self._jobs.pop(pipe)
+        job.process.join()
+        pipe.close()
+        return job
+
+    def _lose(self, job: _Job, cause: str) -> list[tuple[int, Any]]:
+        """Give up its videos, and let a new process take its place."""
+        self._vacant.append(job.device)
+        return [(index, ChildProcessError(cause)) for index in job.indices]
+
+    def _do_without(self, job: _Job, cause: str) -> list[tuple[int, Any]]:
+        """Leave its video to the other jobs, if there are any."""
+        if not (self._jobs or self._vacant):
+            return self._lose(job, cause)
+        shell.complain(PROGRAM, f"a job on {job.device} cannot begin, so the others do its work: {cause}")
+        for index in job.indices:
+            self._waiting.put_back(index)
+        return []
 
 
-def _serve(pipe: Any, work: Callable, titles: Sequence[str], threads: int, stop_code: Any) -> None:
+def _serve(pipe: Any, device: torch.device, work_on: Callable, threads: int, stop_code: Any) -> None:
     """Work on the numbers that come through the pipe. If any process is told to stop, all do."""
     torch.set_num_threads(threads)
     cv2.setNumThreads(threads if threads > 1 else 0)
     parent = multiprocessing.parent_process()
     assert parent is not None
-    with suppress(KeyboardInterrupt, EOFError, BrokenPipeError), shell.interruptible() as signalled:
+    with suppress(KeyboardInterrupt), shell.interruptible() as signalled:
         host.die_with_parent(signal.SIGTERM)
 
         def stop() -> int:
@@ -138,12 +227,39 @@ def _serve(pipe: Any, work: Callable, titles: Sequence[str], threads: int, stop_
                 stop_code.value = code
             return stop_code.value
 
-        while (has_number := _readable([pipe])) or not stop():
-            if has_number:
-                index = pipe.recv()
-                with _titled(titles[index]):
-                    outcome = work(index, stop)
-                pipe.send(outcome)
+        line = _Line(pipe, stop)
+        first = line.receive()
+        try:
+            work = work_on(device)
+        except shell.FAILURES as error:
+            line.send(_CannotBegin(str(error)))
+            return
+        for message in _kind_by_kind(work, first, line.take, stop):
+            line.send(message)
+
+
+class _Line(NamedTuple):
+    """A job's end of its pipe. It raises nothing if the parent is gone: the videos must still be saved."""
+
+    pipe: Any
+    stop: Stop
+
+    def send(self, message: object) -> None:
+        with suppress(OSError):
+            self.pipe.send(message)
+
+    def receive(self) -> int | None:
+        with suppress(EOFError, OSError):
+            while (has_number := _readable([self.pipe])) or not self.stop():
+                if has_number:
+                    return self.pipe.recv()
+        return None
+
+    def take(self, like: int | None) -> int | None:
+        if self.stop():
+            return None
+        self.send(_Wants(like))
+        return self.receive()
 
 
 def _readable(pipes: list[Any]) -> list[Any]:
@@ -152,20 +268,3 @@ def _readable(pipes: list[Any]) -> list[Any]:
         return wait(pipes, POLL_S)
     except InterruptedError:  # on Windows Ctrl-C ends the wait, even if it is handled
         return []
-
-
-@contextmanager
-def _titled(title: str) -> Iterator[None]:
-    """Put a title before all that is printed, because the lines of several jobs mingle."""
-    stream = sys.stdout
-
-    class Titled(io.TextIOBase):
-        encoding = stream.encoding
-
-        def write(self, text: str) -> int:
-            with redirect_stdout(stream):
-                shell.say("\n".join(f"[{title}] {line}" for line in text.splitlines()))
-            return len(text)
-
-    with redirect_stdout(Titled()):  # type: ignore[type-var]
-        yield
