@@ -72,14 +72,14 @@ def test_the_command_scores_all_methods_and_writes_its_files(whole):
 
 
 def evaluate_until_killed(_rank, arguments, _port):
-    evaluate = Evaluation._evaluate
+    evaluate = Evaluation._store
 
     def evaluate_or_die(evaluation, method, index, *rest):
         if (method.name, index) == ("ReTracker", 2):
             signal.raise_signal(signal.SIGKILL)
         evaluate(evaluation, method, index, *rest)
 
-    Evaluation._evaluate = evaluate_or_die
+    Evaluation._store = evaluate_or_die
     main(arguments)
 
 
