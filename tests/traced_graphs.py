@@ -87,9 +87,7 @@ def as_on_cuda(recorder=TracedGraphs):
         changes.setattr("retracker.devices.takes_batches", lambda _: True)
         changes.setattr("retracker.backends.gpu.recorder_for", recorder)
         changes.setattr("retracker.backends.gpu._kept", WeakKeyDictionary())
-        changes.setattr(
-            "retracker.backends.batch.PATIENCE_S", 600
-        )  # the same batches, however busy the machine
+        changes.setattr("retracker.backends.batch.PATIENCE_S", 600)  # the same batches on a busy machine
         changes.setattr("torch.nn.functional.one_hot", one_hot)
         yield
 
