@@ -128,7 +128,7 @@ def parse(argv: list[str], **defaults: object) -> argparse.Namespace:
     about = "of the yardstick (default: 1 and 32 videos, each with 100, 1000 and 10000 points)"
     parser.add_argument("--cells", type=parse_cell, nargs="+", default=CELLS, metavar="32x100", help=about)
     parser.add_argument(
-        "--precision", choices=("fp32", "bf16"), default="fp32", help="ours, in the yardstick"
+        "--precision", choices=("fp32", "bf16"), help="ours, in the yardstick (default: bf16 on CUDA)"
     )
     parser.add_argument("--compile", action="store_true", help="compile ours, in the tables: takes minutes")
     parser.add_argument("--cotracker", type=Path, metavar="FOLDER", help="a copy of co-tracker's repository")

@@ -37,9 +37,8 @@ class Answer(TensorStruct):
 class Backend(ABC):
     """Runs the stages on one device: with which kernels, on how many slots, and for which of their points."""
 
-    frees_host: (
-        bool  # whether the host's cores are free meanwhile, and many points take little longer than few
-    )
+    frees_host = False  # whether threads should decode the next frames meanwhile, and compute their flow
+    time_grows_with_points = True  # a GPU takes hardly longer for many than for few
     has_own_memory = False  # whether the points' states leave the host's memory to their tracks
 
     def __init__(self, model: ReTracker) -> None:

@@ -39,9 +39,9 @@ class Place:
     """Where one video of a batch is tracked."""
 
     batch: Batch
+    number: int
     index: int  # of its job
     is_awaited: bool  # not while it opens, fuses or writes, which would hold up the others
-    num_slots: int = 0  # that its points need
     request: Request | None = None
     answer: Future = field(default_factory=Future)
     outcome: Future = field(default_factory=Future)
@@ -62,7 +62,8 @@ class Batch:
         self.num_places = num_places
         self.most_at_once = num_places  # halved whenever the device's memory runs out
         self.has_run_out_of_memory = False
-        self.places: list[Place] = []
+        self.num_slots = [0] * num_places  # that the points of each place have needed last
+        self._places: list[Place] = []
         self._pool = single_threaded_pool(num_places)
         self._changed = Condition()
         self._is_ending = False
@@ -77,17 +78,18 @@ class Batch:
         waiting = enumerate(jobs)
 
         def fill(*, is_awaited: bool) -> None:
-            for index, job in islice(waiting, self.num_places - len(self.places)):
-                place = Place(self, index, is_awaited)
-                self.places = [*self.places, place]  # a new list, since the threads read it
+            for index, job in islice(waiting, self.num_places - len(self._places)):
+                number = min(set(range(self.num_places)) - {place.number for place in self._places})
+                place = Place(self, number, index, is_awaited)
+                self._places.append(place)
                 self._pool.submit(copy_context().run, self._work, place, job, surroundings)
 
         self._is_ending = False
         try:
             fill(is_awaited=True)
-            while self.places:
+            while self._places:
                 ended, asking = self._wait()
-                self.places = [place for place in self.places if place not in ended]
+                self._places = [place for place in self._places if place not in ended]
                 for place in ended:
                     error = place.outcome.exception()
                     yield place.index, error if isinstance(error, Exception) else place.outcome.result()
@@ -124,9 +126,9 @@ class Batch:
         """The places that have ended, and once it is time to answer them, those that have asked."""
         with self._changed:
             while True:
-                ended = [place for place in self.places if place.outcome.done()]
-                asking = [place for place in self.places if place.request is not None]
-                silent = [place for place in self.places if place.is_awaited and place.request is None]
+                ended = [place for place in self._places if place.outcome.done()]
+                asking = [place for place in self._places if place.request is not None]
+                silent = [place for place in self._places if place.is_awaited and place.request is None]
                 if ended or (asking and not silent):
                     return ended, [] if silent else asking
                 if not self._changed.wait(PATIENCE_S) and asking:
@@ -177,8 +179,8 @@ class Batch:
         """After Ctrl-C, or if the caller has left: end each video at its next frame."""
         with self._changed:
             self._is_ending = True
-            for place in self.places:
+            for place in self._places:
                 place.answer.cancel()
-        for place in self.places:
+        for place in self._places:
             place.outcome.exception()
-        self.places = []
+        self._places = []

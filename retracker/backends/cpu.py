@@ -38,8 +38,6 @@ LARGE_BLOCK = 31 * 2**20  # bytes; glibc ignores those of 32 MiB and more
 class CpuBackend(Backend):
     """A track is the same to the bit, whichever points are tracked with it."""
 
-    frees_host = False
-
     @cached_property
     @usual_defaults()
     def net(self) -> ReTracker:

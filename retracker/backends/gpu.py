@@ -6,12 +6,12 @@ functions are replayed as graphs, and serve several videos at once.
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import ceil
 from threading import Lock
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import torch
 from jaxtyping import Float, UInt8
@@ -73,6 +73,7 @@ class Kept:
     fingerprint: Hashable
     replayer: Replayer
     capacities: Capacities
+    at_work: WeakSet[GpuBackend] = field(default_factory=WeakSet)  # those in the middle of a video
 
 
 _kept: WeakKeyDictionary[nn.Module, Kept] = WeakKeyDictionary()  # not in the model, which users copy and save
@@ -115,7 +116,7 @@ def kept_for(model: ReTracker) -> Kept:
 class GpuBackend(Backend):
     """Rounding depends on how many points and videos are computed together."""
 
-    frees_host = True
+    time_grows_with_points = False
     grows_groups = True
 
     def __init__(self, model: ReTracker) -> None:
@@ -123,9 +124,9 @@ class GpuBackend(Backend):
         self.has_own_memory = self.device.type == "cuda"
         self._parts = list(model.modules())
         self._weights = [x.detach() for x in (*model.parameters(), *model.buffers())]  # which graphs read
-        self._has_computed = False
         self._batch: Batch | None = None  # the latest, with its threads and what it has learnt of the memory
         self._kept = kept_for(model)
+        self.frees_host = self._kept.replayer.has_graphs
 
     @cached_property
     def net(self) -> ReTracker:
@@ -195,8 +196,9 @@ class GpuBackend(Backend):
         place = current_place()
         if place is None or not self.net.independent_points or place.batch.has_run_out_of_memory:
             return super().num_slots(num_used, size)
-        place.num_slots = min(size, GROUP_SIZE * ceil(num_used / GROUP_SIZE))
-        return max(x.num_slots for x in place.batch.places if x.num_slots <= WIDENING * place.num_slots)
+        needs = place.batch.num_slots
+        own = needs[place.number] = min(size, GROUP_SIZE * ceil(num_used / GROUP_SIZE))
+        return max(need for need in needs if need <= WIDENING * own)
 
     def num_places(self, size: Size, num_points: int) -> int:
         return fitting_videos(self.net, size, num_points) if self._can_batch() else 1
@@ -209,13 +211,16 @@ class GpuBackend(Backend):
             return
         if self._batch is None or self._batch.num_places != num_places:
             self._batch = Batch(num_places)
+        self._kept.at_work.add(self)
         yield from self._batch.run(jobs, self._surroundings())
 
     def rest(self) -> None:
-        if (place := current_place()) is None:
-            self._kept.replayer.release(above_bytes=KEPT_BYTES)
-        elif self._has_computed:  # else the pass is yet to begin
+        at_work = self._kept.at_work
+        if (place := current_place()) is not None and self in at_work:  # else the pass is yet to begin
             place.batch.excuse(place)
+        at_work.discard(self)
+        if not at_work:
+            self._kept.replayer.release(above_bytes=KEPT_BYTES)
 
     def _can_batch(self) -> bool:
         return self._kept.replayer.has_graphs and current_place() is None and not self._is_watched()
@@ -237,9 +242,9 @@ class GpuBackend(Backend):
 
     def _ask(self, order: int, name: Hashable, compute: Callable[[list[Any]], list[Any]], inputs: Any) -> Any:
         """Compute for this video; in a batch, together with those that ask the same."""
+        self._kept.at_work.add(self)
         if (place := current_place()) is None:
             return compute([inputs])[0]
-        self._has_computed = True
         key = id(self._kept), order, name
         return place.batch.ask(place, Request(key=key, order=order, inputs=inputs, compute=compute))
 

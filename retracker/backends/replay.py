@@ -25,9 +25,11 @@ CAPTURED_AT = 2  # calls with the same shapes: those of a video's first frames m
 # A graph is fused, which takes minutes, once it has been replayed so often, and in such a share of all calls.
 FUSED_AT, FUSED_SHARE = 16, 0.05
 MOST_DELAY = 64  # times as many calls, after memory has run out
-MOST_GRAPHS = 48  # then all are dropped, since only a pool without graphs gives its memory back
+# Graphs that are no longer used pile up. Beyond so many, or so many times the bytes of the largest, all are
+# dropped: only a pool without graphs gives its memory back.
+MOST_GRAPHS, MOST_COPIES = 48, 5
 MOST_COUNTED = 1024  # kinds of calls that have no graph yet
-KEPT_BYTES = 2**30  # that graphs may hold between two videos
+KEPT_BYTES = 2**30  # that graphs may hold in any case, also between two videos
 
 
 class Way(NamedTuple):
@@ -49,7 +51,7 @@ class Graph:
     way: Way
     inputs: TensorStruct
     replay: Callable[[], TensorStruct]
-    needs: object  # what it reads besides
+    num_bytes: int  # of its outputs
     num_replays: int = 0
 
     def __call__(self, videos: Sequence[TensorStruct]) -> TensorStruct:
@@ -73,6 +75,9 @@ class Replayer:
         self._recorder = recorder
         self._ways = [] if recorder is None else [REPLAYED, FUSED] if fuse else [REPLAYED]  # not yet failed
         self._graphs: dict[Hashable, Graph] = {}
+        self._replaced: list[Graph] = []  # some versions of torch free what all graphs use with any of them
+        self._inputs: dict[Hashable, list[Tensor]] = {}  # by their shapes; graphs share them
+        self._fused: dict[Hashable, Callable] = {}  # they outlast their graphs
         self._num_plain_calls: Counter[Hashable] = Counter()
         self._num_calls = 0
         self._delay = 1  # a factor on ``CAPTURED_AT``
@@ -97,7 +102,7 @@ class Replayer:
         padded = [*videos, *[videos[0]] * (batch_size(len(videos)) - len(videos))]
         if len(padded) > 1:
             function = for_each_video(function)
-        if self._recorder is None or not self._ways:
+        if self._recorder is None:
             outputs = function(joined(padded))
         else:
             with self._recorder.turn():
@@ -109,11 +114,11 @@ class Replayer:
         if self._recorder is None:
             return False
         with self._recorder.turn():
-            of_inputs = sum(x.nbytes for graph in self._graphs.values() for x in graph.inputs.tensors())
+            of_inputs = sum(x.nbytes for tensors in self._inputs.values() for x in tensors)
             if self._recorder.num_bytes + of_inputs <= above_bytes:
                 return False
-            self._graphs.clear()
-            self._num_plain_calls.clear()
+            for kept in (self._graphs, self._replaced, self._inputs, self._num_plain_calls):
+                kept.clear()
             self._recorder.release()
         return True
 
@@ -132,37 +137,61 @@ class Replayer:
         if graph is not None and graph.num_replays:
             outputs = graph(videos)
             is_usual = graph.num_replays >= max(FUSED_AT, FUSED_SHARE * self._num_calls)
-            if is_usual and graph.way is not self._ways[-1]:
-                self._attempt(self._ways[-1], lambda: self._capture(key, function, videos, self._ways[-1]))
+            if graph.way is not self._ways[-1] and (is_usual or key in self._fused):
+                self._attempt(FUSED, lambda: self._capture(key, function, videos, FUSED, outputs))
             return outputs
 
         expected = function(joined(videos))
         if graph is not None:
-            if not self._attempt(graph.way, lambda: check_agreement(graph(videos), expected, graph.way)):
-                self._graphs.pop(key, None)
-            return expected
+            self._attempt(graph.way, lambda: check_agreement(graph(videos), expected, graph.way))
+        elif self._ways and self._is_due(key):
+            self._attempt(REPLAYED, lambda: self._capture(key, function, videos, REPLAYED, expected))
+        return expected
+
+    def _is_due(self, key: Hashable) -> bool:
+        """Count a plain call; returns whether it is time for a graph."""
         if len(self._num_plain_calls) >= MOST_COUNTED:
             self._num_plain_calls.clear()
         self._num_plain_calls[key] += 1
-        if self._num_plain_calls[key] >= CAPTURED_AT * self._delay:
-            del self._num_plain_calls[key]
-            self._attempt(REPLAYED, lambda: self._capture(key, function, videos, REPLAYED))
-        return expected
+        return self._num_plain_calls[key] >= CAPTURED_AT * self._delay
 
-    def _capture(self, key: Hashable, function: Callable, videos: Sequence[TensorStruct], way: Way) -> None:
+    def _capture(
+        self,
+        key: Hashable,
+        function: Callable,
+        videos: Sequence[TensorStruct],
+        way: Way,
+        outputs: TensorStruct,
+    ) -> None:
+        """``outputs`` are the function's for these videos."""
         assert self._recorder is not None
-        if len(self._graphs) >= MOST_GRAPHS:
-            self.release()
-        inputs = joined(videos).map(Tensor.clone)
-        with holding_constants() as constants:
-            if way is FUSED:
-                function = fused(function, inputs)
+        num_bytes = sum(x.nbytes for x in outputs.tensors())
+        held = [num_bytes, *(graph.num_bytes for graph in (*self._graphs.values(), *self._replaced))]
+        if len(held) > MOST_GRAPHS or sum(held) > max(KEPT_BYTES, MOST_COPIES * max(held)):
+            self.release(above_bytes=-1)
+        inputs = self._memory_for(joined(videos))
+        if way is FUSED:
+            if len(self._fused) >= MOST_GRAPHS:
+                self.release(above_bytes=-1)
+                self._fused.clear()
+            function = self._fused[key] = self._fused.get(key) or fused(function, inputs, outputs)
+            self._recorder.warm_up(function, inputs)
+        else:
+            with holding_constants(), WithoutWaits():
                 self._recorder.warm_up(function, inputs)
-            else:
-                with WithoutWaits():
-                    self._recorder.warm_up(function, inputs)
         replay = self._recorder.capture(function, inputs)
-        self._graphs[key] = Graph(way, inputs, replay, needs=(constants, function) if way is FUSED else None)
+        if key in self._graphs:
+            self._replaced.append(self._graphs[key])
+        self._graphs[key] = Graph(way, inputs, replay, num_bytes)
+
+    def _memory_for[S: TensorStruct](self, inputs: S) -> S:
+        """A copy of a graph's inputs, in the memory that all graphs with such inputs read."""
+        given = inputs.tensors()
+        shapes = tuple((x.shape, x.dtype) for x in given)
+        if shapes not in self._inputs:
+            self._inputs[shapes] = [torch.empty_like(x) for x in given]
+        torch._foreach_copy_(self._inputs[shapes], given)
+        return inputs.with_tensors(self._inputs[shapes])
 
     def _attempt(self, way: Way, action: Callable[[], None]) -> bool:
         """Whether an action succeeds. If not, its way is given up, unless it only lacked memory."""
@@ -200,14 +229,20 @@ def joined[S: TensorStruct](videos: Sequence[S]) -> S:
 
 
 def fused[In: TensorStruct, Out: TensorStruct](
-    function: Callable[[In], Out], inputs: In
+    function: Callable[[In], Out], inputs: In, outputs: Out
 ) -> Callable[[In], Out]:
-    """The function for inputs of these shapes, traced whole and compiled by Inductor."""
-    outputs = function(inputs)
-    layout_of_outputs = outputs.map(lambda x: x.new_empty(0))
-    trace = make_fx(lambda *tensors: function(inputs.with_tensors(tensors)).tensors())(*inputs.tensors())
-    compiled = torch._inductor.compile(trace, inputs.tensors())  # type: ignore[arg-type]
-    return lambda given: layout_of_outputs.with_tensors(compiled(*given.tensors()))  # type: ignore[operator]
+    """The function for inputs and outputs like these, traced whole and compiled by Inductor."""
+    with holding_constants():  # the trace then holds them
+        trace = make_fx(lambda *tensors: function(inputs.with_tensors(tensors)).tensors())(*inputs.tensors())
+    compiled: Any = torch._inductor.compile(trace, inputs.tensors())  # type: ignore[arg-type]
+    strides = [x.stride() for x in inputs.tensors()]
+    empty = outputs.map(lambda x: x.new_empty(0))
+
+    def laid_out(x: Tensor, stride: tuple[int, ...]) -> Tensor:
+        """Inductor has counted on the layout, which the inputs of a later graph need not have."""
+        return x if x.stride() == stride else x.new_empty_strided(x.shape, stride).copy_(x)
+
+    return lambda given: empty.with_tensors(compiled(*map(laid_out, given.tensors(), strides, strict=True)))
 
 
 def check_agreement(found: TensorStruct, expected: TensorStruct, way: Way) -> None:

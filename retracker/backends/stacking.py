@@ -51,11 +51,29 @@ def gru_cell(x: Tensor, state: Tensor, *weights: Tensor) -> Tensor:
     return new_x.addcmul((reset_x + reset).sigmoid(), new).tanh().lerp(state, (update_x + update).sigmoid())
 
 
-SPELLINGS: dict[Callable, Callable] = {Tensor.contiguous: contiguous, torch.gru_cell: gru_cell}
+def cast_first(function: Callable, dtype: torch.dtype | None = None) -> Callable:
+    """Let a function cast its arguments as autocast does, which only sees the parts that vmap makes of it.
+
+    None is the precision of autocast.
+    """
+
+    def cast(x: Any) -> Any:
+        is_cast = isinstance(x, Tensor) and x.is_floating_point() and torch.is_autocast_enabled(x.device.type)
+        return x.to(dtype or torch.get_autocast_dtype(x.device.type)) if is_cast else x
+
+    return lambda *args, **kwargs: function(*map(cast, args), **{name: cast(x) for name, x in kwargs.items()})
+
+
+SPELLINGS: dict[Callable, Callable] = {
+    Tensor.contiguous: contiguous,
+    torch.gru_cell: gru_cell,
+    **{x: cast_first(x) for x in (F.linear, F.conv2d, F.scaled_dot_product_attention)},
+    **{x: cast_first(x, torch.float32) for x in (Tensor.softmax, Tensor.log_softmax, F.layer_norm)},
+}
 
 
 class Respelled(TorchFunctionMode):
-    """Says in other words what ``torch.vmap`` refuses, or would compute for one video after another."""
+    """Says in other words what ``torch.vmap`` refuses, or would compute slowly or in another precision."""
 
     def __torch_function__(self, function: Any, _types: Any, args: Any = (), kwargs: Any = None) -> Any:
         return SPELLINGS.get(function, function)(*args, **(kwargs or {}))

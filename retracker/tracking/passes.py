@@ -83,7 +83,7 @@ def plan_passes(
             f"but {format_bytes(room)} are free; use at most {fitting:,}, or a video that can be read again"
         )
     passes = passes_of(keyframes, chunk_size, num_frames, backward=backward, dino_every=tracker.dino_every)
-    if backend.frees_host:  # a GPU takes hardly longer for many points than for those of the trial
+    if not backend.time_grows_with_points:  # then the trial's few say nothing
         return passes
     return _with_estimate(passes, cost, num_runs, tracks_bytes + chunk_size * point_bytes)
 

@@ -44,8 +44,8 @@ class BatchTracker:
     ) -> list[FrameTracks | Exception | None]:
         """Find the points of each stream in its next frame; one whose frame is None waits, and gets None.
 
-        A frame that cannot be tracked leaves its stream as it was. Its error is given in place of its tracks,
-        with a warning, and the other streams go on.
+        The error of a frame that cannot be tracked is given in place of its tracks, with a warning, and the
+        other streams go on. So does its own, if the frame was only refused, as for its size.
         """
         if len(frames) != len(self.trackers):
             raise ValueError(f"expected a frame for each of {len(self.trackers)} videos, got {len(frames)}")

@@ -95,6 +95,33 @@ def test_memory_does_not_grow_with_the_sizes_that_were_seen(monkeypatch):
         assert len(replayer._graphs) <= 4 and len(replayer._num_plain_calls) <= 6
 
 
+def test_graphs_that_are_no_longer_used_do_not_pile_up(monkeypatch):
+    monkeypatch.setattr(replay, "KEPT_BYTES", 0)
+    replayer = Replayer(TracedGraphs(), fuse=False)
+    for name in range(20):
+        for _ in range(2):
+            replayer.run(name, doubled, [Numbers(torch.ones(3))])
+        assert 0 < len(replayer._graphs) <= replay.MOST_COPIES and len(replayer._inputs) == 1
+
+
+def test_what_was_fused_is_not_compiled_again_after_its_graph_was_dropped(monkeypatch):
+    traces = []
+    monkeypatch.setattr(replay, "FUSED_AT", 2)
+    monkeypatch.setattr("torch._inductor.compile", lambda trace, _: traces.append(trace) or trace)
+    replayer = Replayer(TracedGraphs(), fuse=True)
+    for _ in range(2):
+        assert results(replayer, doubled, 7) == list(range(0, 14, 2))
+        assert [graph.way for graph in replayer._graphs.values()] == [replay.FUSED] and replayer.release()
+    assert len(traces) == 1
+
+
+def test_threads_that_meet_a_failure_together_all_go_on(caplog):
+    replayer = Replayer(TracedGraphs(), fuse=False)
+    with ThreadPoolExecutor(4) as pool:
+        found = pool.map(results, [replayer] * 4, [lambda x: Numbers(x.values + x.values[0].item())] * 4)
+    assert list(found) == [[0, 2, 4, 6, 8]] * 4 and len(caplog.messages) == 1
+
+
 def test_batches_come_in_few_sizes():
     assert [batch_size(n) for n in range(1, 14)] == [1, 2, 3, 4, 6, 6, 8, 8, 12, 12, 12, 12, 16]
 
@@ -198,6 +225,18 @@ def test_the_step_runs_whole_on_fake_tensors(tiny, monkeypatch):
     with torch.no_grad(), FakeTensorMode(allow_non_fake_inputs=True) as fake:
         report = step(*map(fake.from_tensor, inputs.map(torch.clone).tensors()))
     assert report.shape == (6 + 8 * (5 + 12),)
+
+
+def test_large_graphs_are_dropped_when_the_last_tracker_rests(tiny, monkeypatch):
+    monkeypatch.setattr(gpu, "KEPT_BYTES", 0)
+    first, second = OnlineTracker(tiny), OnlineTracker(tiny)
+    for tracker in (first, second):
+        tracker.encode(VIDEO[0])
+    graphs = gpu._kept[tiny].replayer._graphs
+    first.reset()
+    assert graphs
+    second.reset()
+    assert not graphs
 
 
 def test_graphs_are_shared_until_the_model_changes_and_end_with_it(tiny):

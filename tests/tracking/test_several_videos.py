@@ -24,9 +24,11 @@ from retracker import (
 from retracker.backends import batch, gpu, replay
 from retracker.backends.batch import Batch, Request, current_place
 from retracker.backends.capacities import Capacities
+from retracker.backends.stacking import for_each_video, stacked, unstacked
 from retracker.geometry.coords import holding_constants
 from retracker.media.video import write_video
 from retracker.tracking.several import are_videos, queries_of_each
+from retracker.types import Queries
 
 FRAME = np.zeros((8, 8, 3), np.uint8)
 
@@ -190,6 +192,32 @@ def test_each_video_has_the_tracks_that_it_has_alone(tiny, batches, monkeypatch,
     assert any(
         key[-1] == 2 and graph.num_replays > 1 for key, graph in gpu._kept[tiny].replayer._graphs.items()
     )
+
+
+def test_streams_with_unequal_numbers_of_points_stay_one_batch(tiny, batches, monkeypatch):
+    for owner in ("slots", "gpu"):
+        monkeypatch.setattr(f"retracker.backends.{owner}.GROUP_SIZE", 4)
+    streams = BatchTracker(tiny, 3, image_size=32, subpixel=False)
+    for tracker, num_points in zip(streams.trackers, (2, 2, 7), strict=True):
+        tracker.add_queries(POINTS[:num_points])
+    for image in VIDEO[:4]:
+        streams.step([image] * 3)
+    assert batches[-3:] == [3, 3, 3]
+    streams.trackers[0].restore(streams.trackers[0].snapshot())
+
+
+def test_a_batch_computes_in_the_precision_of_autocast():
+    def layers(given):
+        with torch.autocast("cpu", torch.bfloat16):
+            rows = torch.nn.functional.linear(given.xy, torch.ones(2, 2), torch.ones(2))[None]
+            return Queries(
+                xy=rows, frame=torch.nn.functional.scaled_dot_product_attention(given.xy[None], rows, rows)
+            )
+
+    one = Queries(xy=torch.ones(3, 2), frame=torch.zeros(3))
+    with sdpa_kernel(SDPBackend.MATH):
+        first, _ = unstacked(for_each_video(layers)(stacked([one, one])))
+        torch.testing.assert_close(first.tensors(), layers(one).tensors())
 
 
 class Counting(TorchDispatchMode):

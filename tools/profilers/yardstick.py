@@ -81,6 +81,7 @@ def yardstick(make_net: Callable[[], nn.Module], arguments: argparse.Namespace) 
     for name in ("frames", "repeats", "threads"):
         check_positive(f"--{name}", getattr(arguments, name))
     device = find_device(arguments.device)
+    arguments.precision = arguments.precision or ("bf16" if device.type == "cuda" else "fp32")
     autocast(device, arguments.precision, "--precision")
     make_net()
     starts = starts_of(make_net, arguments)
