@@ -103,14 +103,25 @@ def are_videos(given: object) -> bool:
 def queries_of_each(queries: Any, num_videos: int) -> list[Any]:
     """The queries of each video, from those of one for all, or from a list or an array of them."""
     if isinstance(queries, list | tuple):
-        is_of_each = bool(queries) and not _is_row(queries[0])
+        is_of_each = bool(queries) and not (isinstance(queries[0], Number) or _is_row(queries[0]))
     else:
         is_of_each = len(getattr(queries, "shape", ())) == 3
-    if is_of_each and len(queries) != num_videos:
+    return of_each("queries", queries, num_videos, is_listed=is_of_each)
+
+
+def names_of_each(argument: str, names: Any, num_videos: int) -> list[Any]:
+    """Likewise the names of each video's queries."""
+    is_listed = isinstance(names, list | tuple) and any(np.ndim(item) for item in names)
+    return of_each(argument, names, num_videos, is_listed=is_listed)
+
+
+def of_each(argument: str, given: Any, num_videos: int, *, is_listed: bool) -> list[Any]:
+    """An argument's value for each video. Raises ValueError if it lists another number of them."""
+    if is_listed and len(given) != num_videos:
         raise ValueError(
-            f"queries: expected those of {num_videos} videos, or one for all, got {len(queries)}"
+            f"{argument}: expected those of {num_videos} videos, or one for all, got {len(given)}"
         )
-    return list(queries) if is_of_each else [queries] * num_videos
+    return list(given) if is_listed else [given] * num_videos
 
 
 def _is_video(item: Any) -> bool:

@@ -37,7 +37,7 @@ from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import plan_passes
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.tracking.reading import Clip, Excerpt
-from retracker.tracking.several import are_videos, by_size, in_order, queries_of_each
+from retracker.tracking.several import are_videos, by_size, in_order, names_of_each, of_each, queries_of_each
 from retracker.tracking.way_back import with_doubt
 from retracker.types import Tracks, VideoTracks
 
@@ -109,12 +109,14 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
             also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
             ``Labels`` bring their names, animals and skeleton, and say which of them are predictions.
             With a ``Cover``, points come and go, and the result is a ``SparseResult``. Several videos take a
-            list with the queries of each, or the same for all.
+            list with the queries of each, or the same for all; and likewise ``fps``, ``names`` and
+            ``individuals``.
         backward: Whether points are also tracked from their queries back to the start. An iterator's frames
             up to the last query are then kept in memory.
         image_size: The network works on about ``image_size ** 2`` pixels of each frame. None is the model's
             own size, or less for small videos.
-        progress: True for a bar, or a function that is called after each frame.
+        progress: True for a bar, or a function that is called after each frame. The bar of several videos
+            counts those.
         max_frames: Track at most so many frames, from the start of the video.
         subpixel: Whether the patch around each query is aligned with the frames, which refines its position.
         points_per_chunk: Limits the points of one pass through the video, as the free memory does anyway. It
@@ -145,26 +147,24 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     """
     new_tracker = partial(OnlineTracker, model, image_size, group_size, subpixel, max_size, visible_threshold)
     tracker = new_tracker(config=config)  # mistakes in the settings are not those of one video
-    opened = partial(open_frames, window=WHOLE if max_frames is None else Window(end=max_frames), fps=fps)
+    window = WHOLE if max_frames is None else Window(end=max_frames)
     options = _Options(backward, points_per_chunk, names, min_distance, individuals, on_stages)
     if not are_videos(video):
-        return _track_one(Driver(tracker, opened(video), stop), queries, options, progress)
-    if on_stages is not None:
-        raise ValueError("on_stages: is for one video, since it is not told which a frame belongs to")
-
-    def track_one(source: FrameSource, own_queries: Any) -> TrackResult | SparseResult:
-        driver = Driver(new_tracker(config=config), source, stop)
-        return _track_one(
-            driver, own_queries, options, progress if callable(progress) else progress and False
-        )
+        return _track_one(Driver(tracker, open_frames(video, window, fps), stop), queries, options, progress)
 
     videos = list(video)  # type: ignore[arg-type]
-    outcomes = _track_each(tracker.model, videos, queries_of_each(queries, len(videos)), opened, track_one)
-    return in_order(
-        with_progress(outcomes, "tracking", len(videos), "videos", always=True)
-        if progress is True
-        else outcomes
+    rates = of_each("fps", fps, len(videos), is_listed=np.ndim(fps) > 0)
+
+    def driver_of(index: int) -> Driver:
+        return Driver(new_tracker(config=config), open_frames(videos[index], window, rates[index]), stop)
+
+    per_frame = False if progress is True else progress
+    outcomes = _track_each(
+        tracker.model, driver_of, queries_of_each(queries, len(videos)), options, per_frame
     )
+    if progress is True:
+        outcomes = with_progress(outcomes, "tracking", len(videos), "videos", always=True)
+    return in_order(outcomes)
 
 
 class _Options(NamedTuple):
@@ -180,23 +180,28 @@ class _Options(NamedTuple):
 
 def _track_each(
     model: ReTracker,
-    videos: list[Any],
+    driver_of: Callable[[int], Driver],
     queries: list[Any],
-    opened: Callable[[Any], FrameSource],
-    track_one: Callable[[FrameSource, Any], Any],
+    options: _Options,
+    progress: Callable[[], None] | bool | None,
 ) -> Iterator[tuple[int, Any]]:
     """The number of each video, with its result or its error."""
+    if options.on_stages is not None:
+        raise ValueError("on_stages: is for one video, since it is not told which a frame belongs to")
+    names = names_of_each("names", options.names, len(queries))
+    individuals = names_of_each("individuals", options.individuals, len(queries))
     indices, jobs, sizes, num_points = [], [], [], 0
-    for index, (video, own_queries) in enumerate(zip(videos, queries, strict=True)):
+    for index, own_queries in enumerate(queries):
         try:
-            source = opened(video)
-            size = source.size()
+            driver = driver_of(index)
+            size = driver.source.size()
             num_points = max(num_points, _num_points(own_queries, size))
         except Exception as error:  # noqa: BLE001 -- one video must not end the others
             yield index, error
             continue
+        own_options = options._replace(names=names[index], individuals=individuals[index])
         indices.append(index)
-        jobs.append(usual_defaults()(partial(track_one, source, own_queries)))
+        jobs.append(usual_defaults()(partial(_track_one, driver, own_queries, own_options, progress)))
         sizes.append(size)
     for number, outcome in by_size(model, jobs, sizes, num_points):
         yield indices[number], outcome

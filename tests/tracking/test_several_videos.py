@@ -276,6 +276,18 @@ def test_one_bad_video_does_not_end_the_others(tiny, tmp_path):
     assert torch.equal(good.tracks, track(tiny, videos[1], QUERIES[:2]).tracks)
 
 
+def test_each_video_may_have_its_own_names_and_rate(tiny):
+    videos, queries = [VIDEO[:1]] * 2, [QUERIES[:3:2], QUERIES[:1]]
+    first, second = track(tiny, videos, queries, names=[["nose", "tail"], ["ear"]], fps=[30, 60])
+    assert (tuple(first.names), first.fps, tuple(second.names), second.fps) == (
+        ("nose", "tail"),
+        30,
+        ("ear",),
+        60,
+    )
+    assert [tuple(x.names) for x in track(tiny, videos, QUERIES[:3:2], names=["a", "b"])] == [("a", "b")] * 2
+
+
 def test_the_predictors_batch_their_videos(tiny, batches, monkeypatch):
     for owner in ("slots", "gpu"):
         monkeypatch.setattr(f"retracker.backends.{owner}.GROUP_SIZE", 8)
