@@ -1,14 +1,59 @@
 """Servers of the demo in this process, with a small clip and a small net of random weights."""
 
+import multiprocessing
 import time
 from contextlib import ExitStack
+from copy import deepcopy
+from hashlib import sha256
+from types import SimpleNamespace
 
 import pytest
 from packed_points import unpacked
 from small_net import small_net
 from street_clip import clip as clip  # a fixture
 
+from retracker.demo import batch_process
 from retracker.results import read_tracks
+from retracker.study.setup import placer
+
+FOUND = {}  # in pictures, by what was looked for and by their hashes
+
+
+def once(what, pictures, find):
+    key = what, *((picture.shape, sha256(picture.tobytes()).digest()) for picture in pictures)
+    if key not in FOUND:
+        FOUND[key] = find()
+    return deepcopy(FOUND[key])
+
+
+@pytest.fixture(scope="module", autouse=True)
+def compared_once():
+    """Tests copy the same videos, and it takes seconds to look for a bump in one, or to match two."""
+    propose, steady_frames = placer.Placer._propose, placer.steady_frames
+
+    def proposed(self, first, second):
+        return once("motions", (first.image, second.image), lambda: propose(self, first, second))
+
+    def steady(frames, proposer):
+        return once("bump", frames, lambda: steady_frames(frames, proposer))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(placer.Placer, "_propose", proposed)
+        patch.setattr(placer, "steady_frames", steady)
+        yield
+    FOUND.clear()
+
+
+@pytest.fixture(autouse=True)
+def batch_from_a_fork_server(monkeypatch):
+    """Like a new interpreter it has nothing of the app's state, but it need not import torch again.
+
+    Two tests in test_demo_study.py start their batches as users do.
+    """
+    if "forkserver" in multiprocessing.get_all_start_methods():
+        context = multiprocessing.get_context("forkserver")
+        context.set_forkserver_preload([batch_process.__name__, "retracker.models.detector", "timm"])
+        monkeypatch.setattr(batch_process, "multiprocessing", SimpleNamespace(get_context=lambda _: context))
 
 
 @pytest.fixture(scope="session")

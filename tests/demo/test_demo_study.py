@@ -149,6 +149,7 @@ def test_a_video_opens_with_the_tracks_of_its_own_result(app, folder):
     np.testing.assert_array_equal(shown["tracks"], np.load(folder / "tracks/bö_day 1_tracks.npz")["tracks"])
 
 
+@pytest.mark.parametrize("batch_from_a_fork_server", [None], ids=["in a new interpreter"])
 def test_only_new_videos_are_tracked_by_the_app_and_by_the_command(start, folder, detector, capsys):
     copyfile(folder / NAMES[0], folder / "ann/day 2.mp4")
     with start(folder) as app:
