@@ -93,6 +93,23 @@ def uncached_compose():
         yield original
 
 
+@pytest.fixture(scope="session", autouse=True)
+def detectors_built_once():
+    """Reading a detector draws a whole ResNet's random weights, only to overwrite them: copy the first."""
+    built = {}
+
+    def build_copy(config):
+        key = repr(config), torch.get_default_dtype(), torch.get_default_device()
+        if key not in built:
+            built[key] = pickle.dumps(build_net(config))
+        torch.rand(())  # as building does, it uses up random numbers
+        return pickle.loads(built[key])
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("retracker.detection.files.build_net", build_copy)
+        yield
+
+
 @pytest.fixture(autouse=True)
 def restore_threads():
     """A number of threads that a test sets ends with it: later sums would round otherwise, and forks hang."""
