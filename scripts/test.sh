@@ -65,7 +65,7 @@ check_the_rest() {
     local code=0
     "$PYTHON" -m mypy || code=$?
     check_other_systems || code=$?
-    "$PYTHON" -m pytest -qq --collect-only "${quick[@]}" >/dev/null || code=$? # its names still exist
+    "$PYTHON" -m pytest -qq --collect-only --assert=plain "${quick[@]}" >/dev/null || code=$? # its names still exist
     # At a low priority these take the time in which other tests wait. 5: an option such as -k chose none of them.
     nice -n 7 "${pytest[@]}" --slow -p lazy_annotations --jaxtyping-packages=retracker,beartype.beartype "$@" "${annotated[@]}" || (($? == 5)) || code=1
     return "$code"

@@ -139,5 +139,6 @@ def test_ci_takes_every_step_and_fails_for_all_but_the_newest(
     write_script(tmp_path / "dpkg-query", "echo installed")  # so that nothing is installed
     variables = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     run = subprocess.run(["bash", tmp_path / ".ci/run"], env=variables, capture_output=True, text=True)
-    assert notes(tmp_path / "steps.txt") == ["--all", "lowest", "newest"]
+    first, *side_by_side = notes(tmp_path / "steps.txt")
+    assert (first, sorted(side_by_side)) == ("--all", ["lowest", "newest"])
     assert (run.returncode, run.stdout.count("FAILED")) == (code, int(failing != "none"))
