@@ -38,7 +38,12 @@ parallel=("${pytest[@]}" -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile)
 
 prepare() {
     bash scripts/javascript.sh
-    install_retracker "$@"
+    if [[ -e "$VENV" ]]; then
+        install_retracker "$@"
+    else # pip would compile the packages on one core. Like pip, this passes over files that are no valid Python.
+        PIP_COMPILE=false install_retracker "$@"
+        "$PYTHON" -W ignore -m compileall -qq -j 0 "$VENV/lib" || true
+    fi
     "$PYTHON" -m ruff check .
     "$PYTHON" -m ruff format --check .
     # With PYTHONDONTWRITEBYTECODE, as in most containers, each process that a test starts would do this again.
