@@ -16,7 +16,7 @@ from retracker.geometry.coords import constant, vector
 from retracker.models.ops import probability
 from retracker.stages.lookout.net import NUM_INNER, RADII, Lookout, Rays, inner_colour
 from retracker.stages.lookout.state import Origins
-from retracker.stages.selection import Selection, select
+from retracker.stages.selection import Selection, rows_at_once, select
 from retracker.stages.small_objects import windows
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.small_objects.state import Spots
@@ -57,17 +57,24 @@ def watch(
 
     first = changed.take(spots.origin.rays).float()
     present = read_rays(image, changed.take(xy))
-    is_asked = is_suspect(first, present, config)
-    if select(is_asked).is_empty:
+    asked = select(is_suspect(first, present, config))
+    if asked.is_empty:
         return spots, nobody
 
-    logit, thing = lookout(first, present)
-    is_vacated = changed.put(nobody, is_asked & (logit > log(config.departure_odds)))
+    has_left, looks = changed.take(nobody), spots.looks.map(changed.take)
+    for part in asked.parts(rows_at_once(xy, steady=1, most=len(xy))):
+        then, now = part.take(first), part.take(present)
+        logit, thing = lookout(then, now)
+        is_believed = logit > log(config.departure_odds)
+        if not select(is_believed).is_empty:
+            covered = probability(thing.flatten()[None]).view(thing.shape)
+            looks = looks.map(part.put, describe(then, now, covered, config))
+            has_left = part.put(has_left, is_believed)
+    is_vacated = changed.put(nobody, has_left)
     is_described = is_vacated & ~spots.leads  # the spotter keeps to what it is following
     if select(is_described).is_empty:
         return spots, is_vacated
-    covered = probability(thing.flatten()[None]).view(thing.shape)
-    looks = spots.looks.map(changed.put, describe(first, present, covered, config))
+    looks = spots.looks.map(changed.put, looks)
     return with_looks(spots, where(is_described, looks, spots.looks)), is_vacated
 
 
