@@ -5,7 +5,7 @@ functions are replayed as graphs, and serve several videos at once.
 """
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import ceil
@@ -308,7 +308,7 @@ class GpuBackend(Backend):
 
         @contextmanager
         def surroundings() -> Iterator[None]:
-            with torch.autocast(kind, precision, enabled=precision is not None), stream or nullcontext():
+            with torch.autocast(kind, precision, enabled=precision is not None), torch.cuda.stream(stream):
                 yield
 
         return surroundings

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 from math import prod
 from typing import NamedTuple
 
@@ -51,7 +52,8 @@ def fitting_places(net: ReTracker, demand: Demand, num_jobs: int = 1, jobs_on_de
     return max(1, min(on_device, int(HOST_SHARE * free_memory() / num_jobs / demand.host_bytes)))
 
 
-class Job[Key, Result](NamedTuple):
+@dataclass(frozen=True)
+class Job[Key, Result]:
     """Work that tracks one video."""
 
     key: Key

@@ -153,7 +153,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
         return _track_one(Driver(tracker, open_frames(video, window, fps), stop), queries, options, progress)
 
     videos = list(video)  # type: ignore[arg-type]
-    rates = of_each("fps", fps, len(videos), is_listed=np.ndim(fps) > 0)
+    rates = of_each("fps", fps, len(videos), is_listed=isinstance(fps, list | tuple))
 
     def driver_of(index: int) -> Driver:
         return Driver(new_tracker(config=config), open_frames(videos[index], window, rates[index]), stop)

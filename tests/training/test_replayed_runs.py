@@ -134,5 +134,6 @@ def test_between_logged_steps_the_host_reads_one_flag_a_step_late(optimiser, tmp
     first, second, logged = gpu.stalls
     assert "tolist in tolist" not in first and logged.total() > second.total()
     del second["upload in <lambda>"]  # of the batches, to the GPU
-    del second["upload in _clip_grads_with_norm_"]  # none: torch's C++ sees through the stand-in
+    for copy in ("upload", "download"):  # none: torch's C++ sees through the stand-in
+        del second[f"{copy} in _clip_grads_with_norm_"]
     assert second == {"tolist in tolist": 1}
