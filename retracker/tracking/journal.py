@@ -192,7 +192,7 @@ class RecordedTracker(OnlineTracker):
 
     def step(
         self,
-        frame: np.ndarray | AnyFrame,
+        frame: Tensor | np.ndarray | AnyFrame,
         on_stages: Callable[[FrameStages], object] | None = None,
     ) -> FrameTracks:
         if self.num_recorded:

@@ -189,7 +189,7 @@ class OnlineTracker:
     @usual_defaults()
     def step(
         self,
-        frame: np.ndarray | AnyFrame,
+        frame: Tensor | np.ndarray | AnyFrame,
         on_stages: Callable[[FrameStages], object] | None = None,
     ) -> FrameTracks:
         """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.

@@ -121,7 +121,8 @@ def core_and_rim(
 ) -> tuple[Float[Tensor, "*N I 3"], Float[Tensor, "*N O 3"]]:
     """The pixels inside discs, in every other direction, and those just outside them."""
     radii = radius[..., None] * vector(centres.device, CORE, RIM)
-    core, rim = circle(image, centres[..., None, :], radii).unbind(-3)
+    twice = centres[..., None, :].expand(*centres.shape[:-1], 2, 2)
+    core, rim = circle(image, twice, radii).unbind(-3)
     return core[..., ::2, :], rim
 
 
