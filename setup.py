@@ -81,15 +81,17 @@ setup(
             "uvicorn>=0.30",
             "wandb>=0.32",
         ],
-        # The programs that exchange labels with ReTracker, for scripts/test.sh --all.
+        # The programs that exchange labels with ReTracker, and CUDA's compiler, for scripts/test.sh --all.
         "test-labels": [
             "movement>=0.17",
             # On Linux on Arm, their Qt has no wheel for the C library of Debian 12.
             "napari[pyside6]>=0.6.6; sys_platform != 'linux' or platform_machine == 'x86_64'",
             "napari-deeplabcut>=0.4; sys_platform != 'linux' or platform_machine == 'x86_64'",
+            "numba-cuda-mlir[cu13]>=0.7; sys_platform == 'linux' and platform_machine == 'x86_64'",
             "sleap-io>=0.9",
         ],
         "colmap": ["pycolmap>=4.2.1"],
+        "cuda": ["numba-cuda-mlir[cu13]>=0.7"],  # renders 3-D scenes on the GPU that trains
         "demo": ["scikit-video>=1.1.11", "starlette>=0.40", "uvicorn>=0.30"],  # the first for its film
         "dicom": ["pydicom>=3"],
         "docs": DOCS,

@@ -5,8 +5,9 @@ from dataclasses import replace
 import torch
 
 from retracker import TrackResult
+from retracker.data.rays.rendering import Sensor
 from retracker.data.synthetic.posed import posed_scene
-from retracker.data.synthetic.scene import Scene, Sensor
+from retracker.data.synthetic.scene import Scene
 
 SIZE = 64, 96
 

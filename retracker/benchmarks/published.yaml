@@ -323,6 +323,8 @@ benchmarks:
     none: "the clips are this project's own"
   zoom_and_roll:
     none: "the clips are this project's own"
+  scenes_val:
+    none: "the clips are this project's own"
   arena_val:
     none: "the clips are this project's own"
   tracks_folder:

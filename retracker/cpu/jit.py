@@ -26,25 +26,25 @@ class Unsupported(Exception):
     """A kernel is not made for these arguments; its operator's definition runs instead."""
 
 
-def jit(function: Callable) -> Callable:
+def jit(function: Callable, **more: Any) -> Callable:
     """Compile a function of arrays at its first call, and keep the machine code on the disk if possible.
 
     No index is checked.
     """
     function = unwrap(function)  # without a type checker's wrapper
-    options: dict[str, Any] = OPTIONS | {"no_cfunc_wrapper": True}
+    options: dict[str, Any] = OPTIONS | {"no_cfunc_wrapper": True} | more
     compiled: Any = numba.njit(function, **options)
     compiled._cache = KernelCache(function)
     return compiled
 
 
-def inline(function: Callable) -> Callable:
+def inline(function: Callable, **more: Any) -> Callable:
     """A function of arrays that kernels call.
 
     It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
     """
     no_wrappers = {"no_cpython_wrapper": True, "no_cfunc_wrapper": True}
-    options: dict[str, Any] = OPTIONS | no_wrappers | {"forceinline": True}
+    options: dict[str, Any] = OPTIONS | no_wrappers | {"forceinline": True} | more
     compiled: Any = numba.njit(unwrap(function), **options)
     if can_compile():
         # Else it is compiled again for each constant that it is given; inlining specialises it anyway.

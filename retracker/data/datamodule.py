@@ -20,6 +20,8 @@ from torch.utils.data import DataLoader, Dataset, Subset, get_worker_info
 
 from retracker.data.augment import Augment, Transform, map_points
 from retracker.data.keypoint_pairs import FeatureSource, FixedPairs, KeypointSource, Views, collate_pairs
+from retracker.data.rays.process import RenderProcess, render_process
+from retracker.data.rays.rendering import Rendered
 from retracker.data.recordings import Pairs
 from retracker.data.storage import CORRUPT
 from retracker.data.stream import (
@@ -166,12 +168,25 @@ class DataModule(StreamModule):
         clips = val if distinct is None else Subset(stream, range(distinct))
         super().__init__(stream, clips, collate_clips, batch_size, num_workers)
         self._augment, self._fixed_points = augment, fixed_points
+        drawn = (dataset for name, dataset in train.items() if weights.get(name, 1))
+        self._rendered = [dataset for dataset in drawn if isinstance(dataset, Rendered)]
+        self._render_process: RenderProcess | None = None
         self.prepare_for(torch.device("cpu"))
 
     def prepare_for(self, device: torch.device) -> None:
         super().prepare_for(device)
         is_fixed = device.type == "cuda" if self._fixed_points == "auto" else self._fixed_points
         self.collate = partial(collate_fixed_points, self._augment) if is_fixed else collate_clips
+        if device.type == "cuda" and self._rendered and self._render_process is None:
+            self._render_process = render_process(device)
+            for dataset in self._rendered:
+                dataset.renderer = self._render_process or dataset.renderer
+
+    def teardown(self, stage: str) -> None:
+        super().teardown(stage)
+        if self._render_process is not None:  # the parts may need the GPU's memory
+            self._render_process.close()
+            self._render_process = None
 
 
 class FeatureDataModule(StreamModule):

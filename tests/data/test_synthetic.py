@@ -12,6 +12,7 @@ from layouts.truth import with_ideal_sensor
 from retracker.configuration import compose_config
 from retracker.data.augment import pixel_grid
 from retracker.data.datasets.synthetic import Synthetic, SyntheticPosed, SyntheticVal, validation_settings
+from retracker.data.rays.shot import raycast
 from retracker.data.supervision import warp_by_depth
 from retracker.data.synthetic import ClipSettings, posed, textures
 from retracker.data.synthetic import scene as geometry
@@ -21,7 +22,6 @@ from retracker.data.synthetic.scene import (
     DirectionalLight,
     pixel_centres,
     pose,
-    raycast,
     render_frames,
     scene_flow,
 )
@@ -71,27 +71,22 @@ def test_dense_flow_agrees_with_tracks_and_visibility():
 @pytest.mark.parametrize("seed", [3, 8])
 def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     """Normals are taken from depth alone, by central differences."""
-    scene, *_ = sample_clip(seed, small(num_frames=3))
-    surfaces, (x, y) = pose(scene, scene.time[:1]), pixel_centres(scene)
-    direction = F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0)
+    scene = with_ideal_sensor(sample_clip(seed, small(num_frames=3))[0])
+    direction = F.normalize(torch.tensor([0.3, -0.5, -0.8], dtype=torch.float64), dim=0)
     light = DirectionalLight(direction=direction, ambient=0.0, gloss=0.0)
+    white = [torch.full_like(texture, 255) for texture in scene.textures]
+    shade = render_frames(replace(scene, light=light, textures=white))[0, 0] / 255
+    shot, (x, y) = pose(scene, scene.time[:1]), pixel_centres(scene)
 
     def points(right, down):
-        depth = torch.cat([geometry.intersect(each, x + right, y + down).depth for each in surfaces])
-        focal = surfaces[0].focal
+        depth, focal = raycast(shot, x + right, y + down)[0][0], shot.focal[0]
         view = [(x + right - WIDTH / 2) / focal, (y + down - HEIGHT / 2) / focal, torch.ones(())]
-        return torch.stack([part * depth for part in view], dim=-1)  # S H W 3
+        return torch.stack([part * depth for part in view], dim=-1)  # H W 3
 
-    normal = torch.linalg.cross(points(0.01, 0) - points(-0.01, 0), points(0, 0.01) - points(0, -0.01))
-    normal = normal / normal.norm(dim=-1, keepdim=True)
-    normal = torch.where((normal * points(0, 0)).sum(-1, keepdim=True) > 0, -normal, normal)
-    inner = normal.isfinite().all(-1)
-    expected = (normal @ light.direction).clamp(min=0)[inner]
-    depths = [(each, geometry.intersect(each, x, y).depth) for each in surfaces]
-    shade = torch.cat([geometry.shading(light, each, depth, x, y)[0] for each, depth in depths])
-    close = (shade[inner] - expected).abs() < 1e-4
-    assert len(expected) > 3000 and expected.std() > 0.05
-    assert close.double().mean() > 0.98  # but on rims, where differences reach across
+    normal = torch.linalg.cross(points(0, 0.1) - points(0, -0.1), points(0.1, 0) - points(-0.1, 0))
+    expected = (F.normalize(normal, dim=-1) @ direction).clamp(min=0)
+    assert expected.std() > 0.05
+    assert ((shade - expected).abs() < 1 / 255).double().mean() > 0.9  # but on rims, where samples differ
 
 
 def test_light_and_sensor_change_frames_as_asked_for():

@@ -7,6 +7,7 @@ from typing import Any
 
 from torch.utils.data import Dataset
 
+from retracker.data.rays.rendering import Rendered
 from retracker.data.recordings import Pairs, PosedView
 from retracker.data.synthetic.clip import render_one
 from retracker.data.synthetic.content import DIFFICULTIES, ClipSettings
@@ -18,7 +19,7 @@ CLIPS, QUICK_CLIPS = 8, 2  # of each group of the validation set
 FIRST_SEED = 1_000_000  # of validation, below seeds.RESERVED; one million per group
 
 
-class Synthetic(Dataset[VideoSample]):
+class Synthetic(Rendered, Dataset[VideoSample]):
     """``length`` training clips of size x size px. ``options``: further fields of ClipSettings."""
 
     def __init__(
@@ -42,7 +43,7 @@ class Synthetic(Dataset[VideoSample]):
     def __getitem__(self, index: int) -> VideoSample:
         if not 0 <= index < self.length:
             raise IndexError(f"clip {index} of a synthetic dataset of {self.length}")
-        return render_one(training_seed(self.seed, index), self.settings)
+        return render_one(training_seed(self.seed, index), self.settings, self.renderer)
 
 
 class SyntheticVal(Dataset[VideoSample]):
@@ -76,7 +77,7 @@ def validation_settings(group: str, index: int) -> tuple[int, ClipSettings]:
     return seed, replace(settings, first_frame_share=0.25, last_birth=0.6)
 
 
-class SyntheticPosed(Pairs):
+class SyntheticPosed(Rendered, Pairs):
     """``length`` pairs of size x size px, each of a scene of its own; ``difficulty``: as of ClipSettings."""
 
     def __init__(self, length: int, difficulty: str, size: int, seed: int) -> None:
@@ -98,4 +99,4 @@ class SyntheticPosed(Pairs):
         return f"synthetic_posed/{self.difficulty}-{self.seed}-{index}"
 
     def view(self, index: int, side: int) -> PosedView:
-        return posed_view(training_seed(self.seed, index), self.difficulty, self.size, side)
+        return posed_view(training_seed(self.seed, index), self.difficulty, self.size, side, self.renderer)

@@ -7,17 +7,12 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.data.rays.cpu import on_cpu
+from retracker.data.rays.rendering import Renderer
+from retracker.data.rays.shot import Shot, follow, raycast
 from retracker.data.recordings import positions_at
 from retracker.data.synthetic.content import DIFFICULTIES, GROUPS, ClipSettings, Difficulty, sample_scene
-from retracker.data.synthetic.scene import (
-    Posed,
-    Scene,
-    pose,
-    raycast,
-    render_frames,
-    scene_flow,
-    trace_points,
-)
+from retracker.data.synthetic.scene import Scene, pose, render_frames, scene_flow
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.types import Queries, VideoSample
 
@@ -28,12 +23,12 @@ RIM = 1 / 40  # of the frame's width: a point this close to an occlusion boundar
 DEPTH_JUMP = 0.05  # relative; walls that meet in a crease differ by less, and do not occlude each other
 
 
-def render_one(seed: int, settings: ClipSettings) -> VideoSample:
+def render_one(seed: int, settings: ClipSettings, renderer: Renderer = on_cpu) -> VideoSample:
     """The clip of a seed."""
     scene, queries, tracks, visible = sample_clip(seed, settings)
     flow = scene_flow(scene, 0, range(settings.num_frames)) if settings.dense_flow else None
     return VideoSample(
-        video=render_frames(scene),
+        video=render_frames(scene, renderer),
         queries=queries,
         tracks=tracks,
         visible=visible,
@@ -69,9 +64,10 @@ def _sample_tracks(
     birth = torch.where(rng.uniforms(count, 0.0, 1.0) < settings.first_frame_share, 0, birth)
     birth = birth.clamp(max=settings.num_frames - 1)
     x, y = (rng.uniforms(count, 0.5, size - 0.5).double() for size in (scene.width, scene.height))
-    posed = pose(scene, scene.time[birth])  # one time per point
-    points = raycast(posed, x[:, None, None], y[:, None, None])[1].map(Tensor.flatten)
-    xy, visible, inside = (value[:, 0] for value in trace_points(scene, points, scene.time))  # T P
+    shot = pose(scene, scene.time)
+    _, points = raycast(shot, x, y, birth)
+    xy, visible, inside = (value[:, 0] for value in follow(shot, points))  # T P
+    foreground = torch.tensor([surface.foreground for surface in scene.surfaces])
 
     # Only those may be queried that are no faster, and occluded for no longer, than the difficulty allows.
     alive = torch.arange(len(visible))[:, None] >= birth
@@ -89,9 +85,8 @@ def _sample_tracks(
     if settings.strict and difficulty.jumps:
         quotas.append((((~inside & alive).cummax(0).values & visible).any(0), RETURNING))
     if settings.rim_share:
-        quotas.append((_beside_boundary(posed, x, y, RIM * scene.width), settings.rim_share))
+        quotas.append((_beside_boundary(shot, foreground, birth, x, y), settings.rim_share))
     if difficulty.objects[1] and not settings.strict:
-        foreground = torch.tensor([surface.foreground for surface in scene.surfaces])
         quotas.append((foreground[points.surface], settings.object_share))
     chosen = _choose(eligible, quotas, settings, rng)
     if chosen is None:
@@ -121,14 +116,20 @@ def _choose(
 
 
 def _beside_boundary(
-    posed: list[Posed], x: Float[Tensor, " P"], y: Float[Tensor, " P"], radius: float
+    shot: Shot,
+    is_object: Bool[Tensor, " S"],
+    frame: Int[Tensor, " P"],
+    x: Float[Tensor, " P"],
+    y: Float[Tensor, " P"],
 ) -> Bool[Tensor, " P"]:
-    """Whether an occlusion boundary lies within ``radius`` px of pixels, each at its own time."""
+    """Whether an occlusion boundary lies beside pixels, each in its own frame."""
     angle = torch.arange(8, dtype=torch.float64) * torch.pi / 4
-    reach = torch.tensor(radius)
-    right, down = (torch.cat([torch.zeros(1), reach * part]) for part in (angle.cos(), angle.sin()))
-    depth, found = raycast(posed, (x[:, None] + right)[:, None], (y[:, None] + down)[:, None])
-    depth, surface = depth[:, 0], found.surface[:, 0]  # P 9, the pixel itself first
-    foreground = torch.tensor([each.surface.foreground for each in posed])[surface]
+    right, down = (
+        torch.cat([torch.zeros(1), RIM * shot.width * part]) for part in (angle.cos(), angle.sin())
+    )
+    depth, found = raycast(
+        shot, x[:, None] + right, y[:, None] + down, frame[:, None]
+    )  # P 9, the pixel first
+    surface, foreground = found.surface, is_object[found.surface]
     apart = (depth - depth[:, :1]).abs() > DEPTH_JUMP * depth[:, :1]
     return ((surface != surface[:, :1]) & (apart | foreground | foreground[:, :1])).any(-1)

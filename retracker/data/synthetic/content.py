@@ -11,15 +11,15 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
+from retracker.data.rays.rendering import Sensor
+from retracker.data.rays.shot import raycast
 from retracker.data.synthetic.scene import (
     DirectionalLight,
     Ripple,
     Scene,
-    Sensor,
     Surface,
     Waves,
     pose,
-    raycast,
     trace_points,
 )
 from retracker.data.synthetic.seeds import SeededRandom
@@ -254,7 +254,7 @@ def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRand
         turns = {3: rng.uniform(-0.03, 0.03), 4: rng.uniform(-0.02, 0.02), 5: rng.uniform(-0.03, 0.03)}
         start = rng.uniforms(3, -0.6, 0.6).tolist()
         motion = trajectory([*base, *start, 0, 0, 0, 0, 0], swings, turns)
-        return Surface(motion=motion, ellipsoid=True, scale=scale, density=density * 1.3)
+        return Surface(motion=motion, ellipsoid=True, scale=scale, density=density)
     swings |= {axis: _swing(rng.uniform(0.0, most), rng) for axis, most in ((3, 0.6), (4, 0.6), (5, 0.9))}
     bend = [rng.uniform(-0.7, 0.7), rng.uniform(-0.7, 0.7)] if rng.chance(0.6) else [0.0, 0.0]
     ripple = Ripple()

@@ -12,15 +12,16 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
+from retracker.data.rays.cpu import on_cpu
+from retracker.data.rays.rendering import Renderer, Sensor
+from retracker.data.rays.shot import raycast
 from retracker.data.recordings import PosedView
 from retracker.data.synthetic.content import TILE, background, foreground_object, shift_textures, trajectory
 from retracker.data.synthetic.scene import (
     Scene,
-    Sensor,
     Waves,
     pixel_centres,
     pose,
-    raycast,
     render_frames,
     rotation,
     trace_points,
@@ -54,7 +55,7 @@ GROUPS = {
 }
 
 
-def posed_view(seed: int, difficulty: str, size: int, side: int) -> PosedView:
+def posed_view(seed: int, difficulty: str, size: int, side: int, renderer: Renderer = on_cpu) -> PosedView:
     """View 0 or 1 of the pair of ``seed``, size x size px; ``train`` mixes the difficulties."""
     scene = posed_scene(seed, difficulty, size)
     sensor, time = scene.sensor, scene.time[[side]]
@@ -67,7 +68,7 @@ def posed_view(seed: int, difficulty: str, size: int, side: int) -> PosedView:
     intrinsics = torch.eye(3, dtype=torch.float64)
     intrinsics[[0, 1], [0, 1]] = scene.focal * zoom.exp()
     intrinsics[:2, 2] = size / 2
-    image = render_frames(replace(scene, time=time, sensor=sensor))[0].permute(1, 2, 0).contiguous()
+    image = render_frames(replace(scene, time=time, sensor=sensor), renderer)[0].permute(1, 2, 0).contiguous()
     depth = torch.where(depth.isfinite(), depth, 0.0)[0].float()
     return PosedView(image=image.numpy(), depth=depth.numpy(), intrinsics=intrinsics, pose=matrix)
 

@@ -7,18 +7,11 @@ import torch
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
+from retracker.data.rays.rendering import Sensor
+from retracker.data.rays.shot import raycast
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import sample_clip
-from retracker.data.synthetic.scene import (
-    Scene,
-    Sensor,
-    pixel_centres,
-    pose,
-    raycast,
-    render_frames,
-    rotation,
-    trace_points,
-)
+from retracker.data.synthetic.scene import Scene, pixel_centres, pose, render_frames, rotation, trace_points
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
