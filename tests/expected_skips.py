@@ -26,6 +26,7 @@ if platform.machine() != "x86_64":  # setup.py leaves these out
         "could not import 'pycolmap'",
         "could not import 'napari",
         "could not import 'qtpy",
+        "could not import 'numba_cuda_mlir",
     ]
 
 
