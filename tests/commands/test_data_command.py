@@ -41,6 +41,12 @@ def test_every_data_set_is_listed_with_what_it_is(run, capsys):
     assert found["tracks_folder"].startswith("Your own videos")
 
 
+@pytest.mark.parametrize("name", ["scenes", "scenes_pairs", "scenes_val"])
+def test_scenes_are_shown_without_any_file(name, run):
+    assert run(f"data sample {name} size=48 num_points=8 --out clip.png") == 0
+    assert read_image("clip.png").float().std() > 10
+
+
 def test_a_sound_data_set_is_summarised_and_shown(run, capsys, monkeypatch):
     monkeypatch.setenv("RETRACKER_DATA", ".")  # without a root it is looked for where a training would
     CLIPS.rename("tracks_folder")

@@ -93,7 +93,7 @@ def render_process(device: torch.device) -> RenderProcess | None:
     if find_spec("numba_cuda_mlir") is None:
         if not device.index:  # once for each machine
             log.info(
-                "the data workers render the 3-D clips, in about four fifths of their time; with "
+                "the data workers render the 3-D clips, which takes nine tenths of their time; with "
                 'pip install "retracker[cuda]" the GPU would take that over'
             )
         return None
