@@ -13,7 +13,7 @@ try:
     with open_camera(source) as camera, LiveTracker(tracker, camera) as live:
         for answer in live:
             if len(answer.found.ids) == 0:
-                tracker.add_queries(grid_with_margin(*answer.frame.shape[-2:], 8))
+                live.add_queries(grid_with_margin(*answer.frame.shape[-2:], 8))
             points = answer.found.tracks[answer.found.visible]
             sys.stdout.write(f"{len(points)} points seen, {answer.dropped} frames dropped\n")
 except (ValueError, OSError) as error:  # no camera, or one that stopped

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 
 import torch
-from jaxtyping import Float, Int
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.stages.dots.state import Dots
@@ -12,7 +12,7 @@ from retracker.stages.patches.state import PatchState
 from retracker.stages.returns.state import Returns
 from retracker.stages.small_objects.state import Spots
 from retracker.stages.turning.state import Turns
-from retracker.types import TensorStruct, TrackState
+from retracker.types import TensorStruct, TrackState, where
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,6 +32,15 @@ class GroupState(TensorStruct):
         """The state of some slots, in their order."""
         network = None if self.network is None else self.network.map(lambda x: x[:, slots])
         return replace(replace(self, network=None).map(lambda x: x[slots]), network=network)
+
+    def with_born(self, begun: GroupState, born: Bool[Tensor, " N"]) -> GroupState:
+        """The state with some slots from that of a group of this size which has had only its first frame."""
+        if self.network is None or begun.network is None:
+            return begun
+        born = born.to(self.network.alive.device)
+        verifier = None if self.verifier is None else torch.zeros_like(self.verifier)  # it has judged nothing
+        stages = where(born, replace(begun, network=None, verifier=verifier), self)
+        return replace(stages, network=where(born[None], begun.network, self.network))
 
     def resized(self, num_slots: int) -> GroupState:
         """The state with slots cut off or added at the end. Added ones are dead copies of the last."""

@@ -2,6 +2,7 @@
 
 from typing import cast
 
+import torch
 from torch import nn
 
 from retracker.models.descriptor import FeatureBooster
@@ -14,6 +15,9 @@ def check_tracker(net: nn.Module, name: str = "model") -> ReTracker:
         hint = " (see retracker boost)" if isinstance(net, FeatureBooster) else ""
         kind = type(net).__name__
         raise ValueError(f"{name}: expected a net that follows points, which a {kind} does not{hint}")
+    if halves := {x.dtype for x in net.parameters()} & {torch.float16, torch.bfloat16}:
+        problem = f"{name}: its weights are {halves.pop()}, but must stay in float32"
+        raise ValueError(f"{problem}; load them again, and use torch.autocast for half precision")
     return cast(ReTracker, net)
 
 

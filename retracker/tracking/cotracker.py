@@ -1,8 +1,9 @@
 """ReTracker behind the interface of CoTracker's predictors."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Self
 
 import torch
 import torch.nn.functional as F
@@ -29,7 +30,18 @@ DARKEST_WHITE = 4.0
 BORDER_PX = 0.5  # so far before 0 does CoTracker's first pixel begin
 
 
-class CoTrackerPredictor(nn.Module):
+class _InFloat32(nn.Module):
+    """A module that follows the model which holds it to any device, but to no other type of numbers."""
+
+    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Self:
+        def without_cast(values: Tensor) -> Tensor:
+            converted = fn(values)
+            return converted if converted.dtype == values.dtype else values.to(converted.device)
+
+        return super()._apply(without_cast, recurse)
+
+
+class CoTrackerPredictor(_InFloat32):
     """A drop-in replacement for CoTracker's ``CoTrackerPredictor`` that runs ReTracker.
 
     It takes the same arguments and returns tensors of the same shapes, with these differences:
@@ -46,6 +58,8 @@ class CoTrackerPredictor(nn.Module):
     * The video may also be uint8, or floats from 0 to 1, which are read as ``retracker.track`` reads them.
     * A query more than half a pixel beyond the frame stays where it is, and is never visible. CoTracker
       guesses its motion from that of the other points.
+    * Weights and tracks stay in float32 when a model that holds the predictor is cast to another type.
+    * Each video of a batch may have its own mask, if all keep equally many points. CoTracker reads the first.
     * Queries that are not finite, have a fractional frame number or all run from 0 to 1 raise ValueError.
     """
 
@@ -76,8 +90,8 @@ class CoTrackerPredictor(nn.Module):
         Args:
             video: RGB values from 0 to 255, or from 0 to 1, (B, T, 3, H, W).
             queries: The points to track as (t, x, y), (B, N, 3). They take precedence over a grid.
-            segm_mask: Keeps only the grid points where it exceeds 0.5, (1, 1, H, W). It applies only to a
-                grid, and requires a batch of one video.
+            segm_mask: Keeps only the grid points where it exceeds 0.5, (1, 1, H, W) or (B, 1, H, W). It
+                applies only to a grid.
             grid_size: Number of grid points per side. With 0 and no queries, all pixels are tracked.
             grid_query_frame: The frame in which the grid or the pixels are queried.
             backward_tracking: Also track each point through the frames before its query.
@@ -105,7 +119,7 @@ class CoTrackerPredictor(nn.Module):
         return _batch(all_or_error(outcomes), framed, video.device)
 
 
-class CoTrackerOnlinePredictor(nn.Module):
+class CoTrackerOnlinePredictor(_InFloat32):
     """A drop-in replacement for CoTracker's ``CoTrackerOnlinePredictor``, which takes overlapping chunks.
 
     The first call, with ``is_first_step=True``, sets the queries and returns (None, None). Each later call
@@ -262,14 +276,23 @@ def _queries(
             raise ValueError(f"expected queries of shape ({batch}, N, 3) = (t, x, y), got {shape}")
         return given
     points = grid_with_margin(height, width, grid_size)
-    if segm_mask is not None:
-        if batch != 1 or segm_mask.ndim != 4 or segm_mask.shape[:2] != (1, 1):
-            got = f"{batch} and {tuple(segm_mask.shape)}"
-            raise ValueError(f"expected one video and a segm_mask of shape (1, 1, H, W), got {got}")
-        mask = F.interpolate(segm_mask.float().cpu(), (height, width), mode="nearest-exact")[0, 0] > 0.5
-        column, row = points.long().unbind(-1)  # the margin keeps all points inside
-        points = points[mask[row, column]]
+    points = points[None] if segm_mask is None else _within(points, segm_mask, batch, (height, width))
     return F.pad(points, (1, 0), value=frame).expand(batch, -1, -1)
+
+
+def _within(grid: Float[Tensor, "G 2"], masks: Tensor, batch: int, size: Size) -> Float[Tensor, "_ N 2"]:
+    """The points of a grid that each mask keeps."""
+    if masks.ndim != 4 or masks.shape[:2] not in ((1, 1), (batch, 1)):
+        expected = f"expected a segm_mask of shape (1, 1, H, W) or ({batch}, 1, H, W)"
+        raise ValueError(f"{expected}, got {tuple(masks.shape)}")
+    column, row = grid.long().unbind(-1)  # the margin keeps all points inside
+    is_kept = F.interpolate(masks.float().cpu(), size, mode="nearest-exact")[:, 0, row, column] > 0.5
+    if len(set(counts := is_kept.sum(1).tolist())) > 1:
+        raise ValueError(
+            f"the masks keep {counts} points, but the videos of a batch need equally many; "
+            "give one mask, or use retracker.track with a Mask for each video"
+        )
+    return torch.stack([grid[kept] for kept in is_kept])
 
 
 def _has_small_floats(video: Num[Tensor, "B T 3 H W"]) -> bool:

@@ -67,6 +67,15 @@ class PointGroup:
             halves.append(half)
         return halves
 
+    def begin(self, backend: Backend, frame: EncodedFrame, config: TrackingConfig) -> None:
+        """Let the added points start in the frame that the others have just been tracked through."""
+        if len(self._queries):
+            last = max(slot for slot, key in enumerate(self.ids) if key is not None)
+            births = births_of(self._queries, backend.num_slots(last + 1, len(self.ids)))
+            begun = backend.step(frame, GroupState(), births, config, with_stages=False).state
+            self.state = self.state.resized(len(births.born)).with_born(begun, births.born)
+            self._queries = self._queries[:0]
+
     def step(
         self,
         backend: Backend,

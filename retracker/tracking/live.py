@@ -3,12 +3,13 @@
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from statistics import median
 from typing import Self
 
 import numpy as np
+from jaxtyping import Int
 from torch import Tensor
 
 from retracker.tracking.online import OnlineTracker
@@ -103,9 +104,8 @@ class FrameGrabber:
     def _read(self, frames: Frames) -> None:
         try:
             for item in frames:
-                frame = item[1] if isinstance(item, tuple) else item
-                # Copy it: the source may reuse its buffer while this frame is being tracked.
-                frame = frame.clone() if isinstance(frame, Tensor) else np.array(frame)
+                # The source may reuse its buffer while this frame is being tracked.
+                frame = copy_of(item[1] if isinstance(item, tuple) else item)
                 with self._changed:
                     if self._ended:
                         return
@@ -126,7 +126,8 @@ class LiveTracker(FrameGrabber):
 
     ``frames`` yields frames as ``tracker.step`` takes them, or (time, frame) pairs as a camera does.
     Iterating raises any error that occurred while reading, and TimeoutError after ``patience_s`` seconds
-    without a frame. Use ``tracker`` to add or remove points between answers.
+    without a frame. Between answers, ``add_queries`` begins points in the frame that was just answered, and
+    ``tracker`` removes points, or begins them in the next frame, which may be much later.
     """
 
     def __init__(
@@ -138,6 +139,7 @@ class LiveTracker(FrameGrabber):
     ) -> None:
         super().__init__(frames, patience_s, clock)
         self.tracker = tracker
+        self._answered: Frame | None = None  # a copy, since callers draw on the frames of their answers
         self._tracked = 0
         self._dropped_before = 0  # the total at the previous answer
         self._timings: deque[tuple[float, float]] = deque(maxlen=REPORT_WINDOW)  # (arrived, answered)
@@ -150,7 +152,14 @@ class LiveTracker(FrameGrabber):
             self._timings.append((arrival, now))
             newly_dropped = dropped - self._dropped_before
             self._dropped_before = dropped
+            self._answered = copy_of(frame)
             yield LiveAnswer(frame=frame, found=tracks, latency_s=now - arrival, dropped=newly_dropped)
+
+    def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
+        """Track points (N, 2) of the frame that was just answered, or of the first; returns their ids."""
+        if self._answered is None:
+            return self.tracker.add_queries(points_xy)
+        return self.tracker.add_late_queries(points_xy, self._answered)
 
     def report(self) -> LiveReport:
         """Summarise the latency, speed and dropped frames so far."""
@@ -165,3 +174,7 @@ class LiveTracker(FrameGrabber):
                 latency_late_s=float(np.quantile(latencies, 0.95)) if latencies else None,
                 fps=(len(latencies) - 1) / duration if duration > 0 else None,
             )
+
+
+def copy_of(frame: Frame) -> Frame:
+    return frame.clone() if isinstance(frame, Tensor) else np.array(frame)

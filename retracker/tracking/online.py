@@ -142,19 +142,42 @@ class OnlineTracker:
         """The size at which the network sees a frame."""
         return self._working_size or tracking_size(self.model, size_of(frame), self.image_size)
 
+    @usual_defaults()
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
         """Track points (N, 2) from the next frame given to ``step`` on; returns their ids.
 
         Raises ValueError naming the first point that is not finite or, if the frames' size is known, outside
         them.
         """
-        points = torch.as_tensor(points_xy, dtype=torch.float32).detach().cpu()
+        given = points_xy.detach().cpu() if isinstance(points_xy, Tensor) else np.array(points_xy)
+        points = torch.as_tensor(given).to(torch.float32, copy=True)  # the caller may refill its array
+        points = points.reshape(0, 2) if points.shape == (0,) else points
         if points.ndim != 2 or points.shape[1] != 2:
             raise ValueError(f"expected points of shape (N, 2), got {tuple(points.shape)}")
         check_inside(points, self._size)
         ids = torch.arange(self._next_id, self._next_id + len(points))
         self._born |= dict(zip(ids.tolist(), points, strict=True))
         self._next_id += len(points)
+        return ids
+
+    @usual_defaults()
+    def add_late_queries(
+        self, points_xy: Tensor | np.ndarray | Sequence, last_frame: Tensor | np.ndarray
+    ) -> Int[Tensor, " N"]:
+        """As ``add_queries``, for points (N, 2) of the frame that was last given to ``step``."""
+        frame = rgb(last_frame)
+        if size_of(frame) != self._size:
+            raise ValueError("expected the frame that was tracked last, but none of this size has been")
+        ids = self.add_queries(points_xy)
+        if len(ids):
+            queries = torch.stack([self._born.pop(key) for key in ids.tolist()])
+            tokens = self._carrier.tokens(self.backend) if self.dino_every > 1 else None
+            encoded = self._encode(frame, None, tokens)
+            with torch.inference_mode():
+                self._admit(ids.tolist(), rescale(queries, encoded.size, encoded.net_size), encoded)
+                for group in self._groups:
+                    group.begin(self.backend, encoded, self.config)
+            self._remember(encoded)
         return ids
 
     def remove_queries(self, ids: Iterable[int] | Int[Tensor, " N"]) -> None:
@@ -258,9 +281,7 @@ class OnlineTracker:
         config = self.config
         frame = with_flow(frame, self._previous, config.flow)
         frame = replace(frame, previous_colours=self._previous_colours)
-        self._previous = frame.flow_image
-        self._previous_colours = frame.colours
-        self._working_size = frame.net_size
+        self._remember(frame)
 
         def step(group: PointGroup) -> list[tuple[PointGroup, FrameTracks]]:
             """A group with its tracks; or its halves with theirs, if the device's memory runs out."""
@@ -278,9 +299,16 @@ class OnlineTracker:
         tracks = by_id([of_group for _, of_group in stepped])
 
         xy = rescale(tracks.tracks, frame.net_size, frame.size)
-        xy[len(xy) - len(queries) :] = queries  # the latest ids; to the bit, whatever resizing rounds
+        if self._born:  # to the bit, whatever resizing rounds
+            xy[torch.isin(tracks.ids, torch.tensor(list(self._born)))] = queries
         self._born = {}
         return replace(tracks, tracks=xy)
+
+    def _remember(self, frame: EncodedFrame) -> None:
+        """Keep what the next frame is compared with."""
+        self._previous = frame.flow_image
+        self._previous_colours = frame.colours
+        self._working_size = frame.net_size
 
     def _admit(self, keys: list[int], xy: Float[Tensor, "n 2"], frame: EncodedFrame) -> None:
         """Give new points the free slots, and then those of new groups."""

@@ -49,6 +49,16 @@ def test_the_predictors_grid_starts_in_its_frame_and_stays_in_the_mask(model, ba
         assert len(points.unique(dim=0)) == 16
 
 
+def test_a_batch_takes_one_mask_or_one_for_each_video(model, batch):
+    tracker, batch, left = CoTrackerPredictor(model), batch[:, :2], torch.zeros(1, 1, 64, 64)
+    left[..., :32] = 1
+    for masks in (left, torch.cat([left, 1 - left])):
+        tracks, _ = tracker(batch, grid_size=4, segm_mask=masks)
+        assert torch.equal(tracks[1:], tracker(batch[1:], grid_size=4, segm_mask=masks[-1:])[0])
+    with pytest.raises(ValueError, match=r"the masks keep \[8, 16\] points"):
+        tracker(batch, grid_size=4, segm_mask=torch.cat([left, left + 1]))
+
+
 def test_without_queries_or_a_grid_every_pixel_is_tracked_row_by_row(model, batch, monkeypatch):
     clip = batch[:1, :3, :, :9, :12]
     monkeypatch.setattr(cotracker, "POINTS_AT_ONCE", 50)  # more than one pass, the last of them not full

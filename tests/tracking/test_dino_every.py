@@ -294,3 +294,14 @@ def test_weights_without_dinov2_say_that_the_setting_does_nothing(caplog):
     with caplog.at_level(logging.WARNING):
         OnlineTracker(small_net(), config={"dino.every": 4})
     assert "dino.every does nothing" in caplog.text
+
+
+def test_late_points_get_the_carried_tokens_of_their_frame(model):
+    video = VIDEO[:4]
+    late, timely = started(model), started(model)
+    streamed(late, video[:2])
+    late.add_late_queries(POINTS + 3, video[1])
+    timely.step(video[0])
+    timely.add_queries(POINTS + 3)
+    timely.step(video[1])
+    torch.testing.assert_close(streamed(late, video[2:]), streamed(timely, video[2:]), atol=1e-3, rtol=0)

@@ -65,6 +65,19 @@ def batch_sizes(tracker):
     return [len(group["ids"]) for group in tracker.snapshot()["groups"]]
 
 
+def test_late_points_have_the_cpus_tracks(tiny, on_gpu):
+    def tracks_with(net):
+        tracker = OnlineTracker(net)
+        tracker.add_queries(POINTS[:2])
+        tracker.step(VIDEO[0])
+        tracker.add_late_queries(POINTS[2:6], VIDEO[0])
+        return tracker.step(VIDEO[1]).tracks
+
+    with StandInGpu():
+        found = tracks_with(on_gpu)
+    torch.testing.assert_close(found, tracks_with(tiny), atol=TOLERANCE, rtol=0)
+
+
 def test_the_host_waits_once_in_a_frame_and_copies_twice(on_gpu, monkeypatch):
     monkeypatch.setattr(capacities.Capacities, "of", lambda *_: (16,) * len(RareWork))
     monkeypatch.setattr(capacities.Capacities, "sufficed", lambda *_: True)
