@@ -14,6 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from torch.utils.data import Subset
@@ -22,6 +23,7 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings, with_settings
 from retracker.configuration import build_data, to_dict, upgraded
 from retracker.data.datamodule import StreamModule
+from retracker.devices import net_device
 from retracker.heartbeat import note_phase
 from retracker.media.files import file_digest, write_text
 from retracker.stages.tracker import ReTracker, missing_stages
@@ -58,7 +60,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
         log.info("fitting the tracker's other parts, which takes minutes or more; finish=false skips this")
     note_phase("preparing the parts")
     selection = build_selection(cfg)
-    fitting = fitting_of(cfg, folder / "unfinished", log.info)
+    fitting = fitting_of(cfg, folder / "unfinished", log.info, net_device(net))
     store_config(cfg, folder, is_fresh=False)
     net = fit_and_select(cfg, net, selection, fitting)
     save_safetensors(net, net.config, tracker)
@@ -161,7 +163,7 @@ def with_stages_on_trial(net: ReTracker, parts: Collection[str], stated: Collect
     return net
 
 
-def fitting_of(cfg: DictConfig, folder: Path, report: Callable[[str], None]) -> Fitting:
+def fitting_of(cfg: DictConfig, folder: Path, report: Callable[[str], None], device: torch.device) -> Fitting:
     """What the parts get of a run. They validate on as many clips as the network does."""
 
     def make_logger(name: str) -> Any:
@@ -170,6 +172,7 @@ def fitting_of(cfg: DictConfig, folder: Path, report: Callable[[str], None]) -> 
     data: StreamModule = build_data(
         OmegaConf.merge(cfg, {"data": {"distinct": None}})
     )  # else clips would repeat, also in val
+    data.prepare_for(device)
     val = data.val.samples
     limit = cfg.trainer.limit_val_batches
     num_held_out = min(limit, len(val)) if isinstance(limit, int) else round(limit * len(val))

@@ -28,7 +28,7 @@ module:
   supervision: {forced_writes_until: 200}
   optimisation:
     backbone_lr_scale: 0.2
-    lr_batch: ${target_batch}
+    lr_batch: 8
     optimizer: {lr: 8.0e-4, weight_decay: 0.05}
   loss:
     weights: {coarse: 0.3}

@@ -17,6 +17,7 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_settings
 from retracker.commands.part_options import PARTS, check_at_least
 from retracker.configuration import compose_config, quoted
+from retracker.devices import net_device
 from retracker.host import STOPPED
 from retracker.launch.folders import claim
 from retracker.metrics.tracks import reliability
@@ -66,7 +67,7 @@ def run_part(args: Namespace) -> int:
     start = load_on_device(args.teacher if args.action == "distil" else args.start, args)
     if args.action == "verifier":
         start = reconfigured(start, with_settings(start.config, dict.fromkeys(VERIFIER_NEEDS, True)))
-    fitting = finishing.fitting_of(cfg, folder / "unfinished", say)
+    fitting = finishing.fitting_of(cfg, folder / "unfinished", say, net_device(start))
     set_up_logs()
     try:
         with claim(folder), same_options(args, fitting.folder), finishing.stopped_by_signals():

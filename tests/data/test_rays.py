@@ -107,8 +107,9 @@ def test_an_edge_is_drawn_where_the_labels_have_it():
 def test_motion_blur_spreads_an_edge_evenly_about_its_place():
     shot = shot_of([SHEET, BOX], [at(0, 0, 20), at(0, 0, 11, [1, 9, 1])])  # from x = 30 to 50
     exposure = [[[at(0, 0, 20), at(x, 0, 11, [1, 9, 1])]] for x in (-0.4, 0.4)]
-    row = frames_of(replace(shot, exposure=np.array(exposure)), [0, 200])[0].float().mean(0)
-    np.testing.assert_allclose(row[25:35], [0, *np.arange(12.5, 200, 25), 200], atol=8)
+    edge = frames_of(replace(shot, exposure=np.array(exposure)), [0, 200])[0, :, 25:35].float()
+    np.testing.assert_allclose(edge.mean(0), [0, *np.arange(12.5, 200, 25), 200], atol=8)
+    assert edge.std(0).mean() < 18  # without further samples it would be speckled
 
 
 def test_a_ball_throws_its_shadow_along_the_light():
@@ -141,7 +142,7 @@ def in_a_worker(renderer, results):
 
 
 def test_workers_get_their_frames_from_the_render_process_until_it_fails(caplog):
-    renderer = serving("return on_cpu(*scene) + [0, 1, 2][len(calls) - 1]")
+    renderer = serving("return on_cpu(*scene) + [0, 0, 1, 2][len(calls) - 1]")
     expected, context = a_ball(on_cpu), multiprocessing.get_context("spawn")
     results = context.SimpleQueue()
     assert torch.equal(a_ball(renderer), expected)
@@ -153,6 +154,15 @@ def test_workers_get_their_frames_from_the_render_process_until_it_fails(caplog)
     assert torch.equal(a_ball(renderer), expected) and torch.equal(a_ball(renderer), expected)
     [line] = caplog.messages
     assert line.endswith("so the data workers do: IndexError: list index out of range")
+
+
+def test_the_frame_that_compiles_the_kernel_has_the_types_of_a_real_one():
+    def renderer(geometry, lighting, height, width):
+        kinds = [[(x.dtype, x.ndim) for x in (*a, *b)] for a, b in ((geometry, lighting), process._nothing())]
+        assert kinds[0] == kinds[1] and all(x.flags.c_contiguous for x in (*geometry, *lighting))
+        return on_cpu(geometry, lighting, height, width)
+
+    a_ball(renderer)
 
 
 def test_frames_that_differ_from_the_cpus_are_not_taken(caplog):

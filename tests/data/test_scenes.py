@@ -134,3 +134,10 @@ def test_statistics_count_a_point_from_where_it_is_first_visible():
     clip = labelled_clip(torch.zeros(6, 3, 64, 128, dtype=torch.uint8), tracks, visible, name="two")
     steps, shares, lengths = statistics([clip]).values()
     assert steps == [2, 4, 4, 4] and shares == pytest.approx([30]) and lengths == [2, 1]
+
+
+def test_scenes_fit_into_the_batches_of_another_mixture():
+    overrides = ["data=rendered", "+dataset@data.train.scenes=scenes", *SMALL[1:]]
+    data = build_data(compose_config("train", overrides))
+    names, clips = zip(*map(data.stream.with_source, range(6)), strict=True)
+    assert {"scenes"} < set(names) and data.collate(clips).video.shape == (6, 3, 3, 48, 48)

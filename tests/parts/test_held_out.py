@@ -125,7 +125,7 @@ def test_the_better_weights_are_named_and_written(new, old, verdict, capsys):
 
 def test_a_tracker_without_a_verifier_gets_one_and_keeps_its_other_weights(clips, monkeypatch):
     monkeypatch.setattr(
-        "retracker.finishing.fitting_of", lambda _cfg, folder, _: fitting_on(clips[:2], folder)
+        "retracker.finishing.fitting_of", lambda _cfg, folder, *_: fitting_on(clips[:2], folder)
     )
     assert main(f"weights verifier tiny-v2 {OUT} --steps 40 --clips 2".split()) == 0
     net = load(OUT)

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+import torch
 from small_training import CHECKED, CLIPS, QUICK, SMALL_NET
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from training_runs import SMALL, Trace, assert_same, run, saved, scalars, send, spawn
@@ -186,7 +187,9 @@ def test_the_tracker_enlarges_videos_as_its_model_says(whole):
 
 
 def test_parts_get_new_clips_though_the_network_repeats_its_own(tmp_path):
-    fitting = fitting_of(compose_config("train", [*FINISHING, "data.distinct=1"]), tmp_path, print)
+    fitting = fitting_of(
+        compose_config("train", [*FINISHING, "data.distinct=1"]), tmp_path, print, torch.device("cpu")
+    )
     assert len({clip.name for clip in (*fitting.labelled_clips(2), *fitting.held_out_clips(1))}) == 3
 
 

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
+import torch
 from training_runs import NO_VALIDATION, SMALL, Trace, run, send
 
 from retracker.configuration import compose_config
@@ -49,7 +50,9 @@ def logged(tmp_path_factory):
         wandb.finish()
         run(folder, *OFFLINE, "trainer.max_steps=2", NO_VALIDATION, "resume=auto", "module.ema_decay=0.5")
         cfg = compose_config("train", [*SMALL, *OFFLINE, f"paths.output_dir={folder}"])
-        fitting_of(cfg, folder, print).make_logger("verifier").log_metrics({"val/loss": 0.5}, step=0)
+        fitting_of(cfg, folder, print, torch.device("cpu")).make_logger("verifier").log_metrics(
+            {"val/loss": 0.5}, step=0
+        )
         config = dict(wandb.run.config)
     return SimpleNamespace(folder=folder, config=config, rows=[call.args[1] for call in log.call_args_list])
 

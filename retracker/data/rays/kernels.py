@@ -17,6 +17,7 @@ f32 = np.float32
 Real = Any  # a float32, in a kernel
 Vector = Any  # three of them
 Function = Any  # plain or compiled
+Pose = Any  # see below
 Record = Any  # one row of a table below
 
 ZERO, QUARTER, HALF, ONE, TWO, FOUR = (f32(x) for x in (0, 0.25, 0.5, 1, 2, 4))
@@ -28,11 +29,21 @@ SAME_PLACE = f32(2)  # pixels within which a pixel's samples on one shape are sh
 GRAZING = f32(0.02)  # cosine below which a texture is blurred no further
 FACE_SHIFT = f32(0.37)  # of a texture between opposite faces, which would else be mirror images
 SAMPLES = 4  # of a pixel, each at its own place and time
+ROUNDS = 3  # of so many samples, where motion blurs a pixel, and
+SPECKLE = f32(32)  # the first ones differ by more grey levels than this
 CELLS = 24  # along each side of the grids that list the shapes which a ray can meet
 LEVELS = 6  # sizes of a texture, each half of the last
 
 # A sheet is z = (a x² + b y²) / 2. A dome and a room are an ellipsoid and a box that are seen from inside.
 SHEET, CYLINDER, ELLIPSOID, BOX, DOME, ROOM = range(6)
+
+# The pose of a shape in a frame is a table of float32, since CUDA reads the fields of a record byte by byte.
+# Its first three rows map the camera's frame to the form. These are the others:
+CHANGE = 3  # three rows: of that map, until the exposure ends
+BEND = 6  # a and b of a sheet
+PHASE = 7  # two of its ripple, in cycles
+NEAREST = 8  # no part of the shape has a smaller depth than the first number
+POSE_SHAPE = 9, 4
 
 FORM = np.dtype(
     [
@@ -44,16 +55,6 @@ FORM = np.dtype(
         ("holes", "f4"),  # there is no surface where the red of ``mask`` is below this
         ("mask", "i4"),
         ("mask_scale", "f4"),  # widths of that texture per world unit
-    ],
-    align=True,
-)
-POSE = np.dtype(
-    [
-        ("to_form", "f4", (3, 4)),  # from the camera's frame
-        ("change", "f4", (3, 4)),  # of that, until the exposure ends
-        ("bend", "f4", 2),  # a and b of a sheet
-        ("phase", "f4", 2),  # of its ripple, in cycles
-        ("nearest", "f4"),  # no part of it has a smaller depth
     ],
     align=True,
 )
@@ -90,7 +91,7 @@ class Geometry(NamedTuple):
     """S shapes in F frames."""
 
     forms: np.ndarray  # S of FORM
-    poses: np.ndarray  # of POSE, frame after frame: CUDA takes records only along one axis
+    poses: np.ndarray  # F S of POSE_SHAPE
     spans: np.ndarray  # F CELLS CELLS 2: where each cell's shapes begin and end in ``listed``
     listed: np.ndarray  # the nearest first
     atlas: np.ndarray  # textures, texels: red, green and blue in one int32, level after level
@@ -109,35 +110,51 @@ class Lighting(NamedTuple):
 def shade_pixel(
     video: np.ndarray, geometry: Geometry, lighting: Lighting, frame: int, row: int, column: int
 ) -> None:
-    """Write a pixel of a video (F 3 H W). Samples that meet a shape close together are shaded as one."""
-    view, height, width = lighting.views[frame], video.shape[2], video.shape[3]
-    seed = scrambled(view.seed + row * width + column)
+    """Write a pixel of a video (F 3 H W)."""
+    view, size = lighting.views[frame], (video.shape[2], video.shape[3])
+    seed = scrambled(view.seed + row * size[1] + column)
+    total, rounds = (ZERO, ZERO, ZERO), ZERO
+    for number in range(ROUNDS):
+        dither = copysign((f32(seed & 255) / WHITE + f32(number) / f32(ROUNDS)) % ONE, f32(seed & 256) - ONE)
+        colour, is_speckled = sampled(geometry, lighting, frame, (f32(column), f32(row)), size, dither)
+        total, rounds = plus(total, colour, ONE), rounds + ONE
+        if number == 0 and not is_speckled:
+            break
+    colour = sensed(view, scaled(total, ONE / rounds), seed)
+    video[frame, 0, row, column] = to_byte(colour[0])
+    video[frame, 1, row, column] = to_byte(colour[1])
+    video[frame, 2, row, column] = to_byte(colour[2])
+
+
+def sampled(
+    geometry: Geometry, lighting: Lighting, frame: int, corner: Any, size: Any, dither: Real
+) -> tuple[Vector, bool]:
+    """The mean colour of a pixel's samples, and whether more are needed. Each place is shaded once."""
+    focal = lighting.views[frame].focal
     colour = total = first = (ZERO, ZERO, ZERO)
     count = last_depth = last_time = ZERO
-    last_shape = -1
+    last_shape, num_places, darkest, brightest = -1, 0, FAR, -FAR
     for sample in range(SAMPLES + 1):
         shape, depth, point, time = -1, FAR, total, ZERO
         if sample < SAMPLES:
-            right, down, time = place_of_sample(sample, f32(2 * (seed & 255)) / WHITE - ONE)
-            x, y = f32(column) + right, f32(row) + down
-            shape, depth, point = cast(geometry, frame, time, x, y, view.focal, height, width)
+            right, down, time = place_of_sample(sample, dither)
+            shape, depth, point = cast(
+                geometry, frame, time, corner[0] + right, corner[1] + down, focal, size
+            )
         if last_shape >= 0:
             apart = times(plus(point, first, -ONE), geometry.forms[last_shape].radii)
-            if shape != last_shape or sqrt(dot(apart, apart)) * view.focal > SAME_PLACE * depth:
-                ray = ray_through(f32(column) + HALF, f32(row) + HALF, view.focal, height, width)
+            if shape != last_shape or sqrt(dot(apart, apart)) * focal > SAME_PLACE * depth:
+                ray = ray_through(corner[0] + HALF, corner[1] + HALF, focal, size)
                 hit = last_shape, last_depth, scaled(total, ONE / count)
                 shaded = shade(geometry, lighting, frame, last_time, ray, hit)
                 colour = plus(colour, shaded, count / f32(SAMPLES))
-                last_shape = -1
+                darkest, brightest = min(darkest, shaded[1]), max(brightest, shaded[1])
+                last_shape, num_places = -1, num_places + 1
         if last_shape < 0:
             last_shape, last_depth, last_time, first, total, count = shape, depth, time, point, point, ONE
         else:
             total, count = plus(total, point, ONE), count + ONE
-
-    colour = sensed(view, colour, seed)
-    video[frame, 0, row, column] = to_byte(colour[0])
-    video[frame, 1, row, column] = to_byte(colour[1])
-    video[frame, 2, row, column] = to_byte(colour[2])
+    return colour, num_places > 2 and brightest - darkest > SPECKLE  # an edge at rest has two places
 
 
 def sensed(view: Record, colour: Vector, seed: int) -> Vector:
@@ -158,23 +175,23 @@ def place_of_sample(sample: int, dither: Real) -> Vector:
     return right, down, time if sample > 1 else -time
 
 
-def ray_through(x: Real, y: Real, focal: Real, height: int, width: int) -> Vector:
-    return (x - HALF * f32(width)) / focal, (y - HALF * f32(height)) / focal, ONE
+def ray_through(x: Real, y: Real, focal: Real, size: Any) -> Vector:
+    return (x - HALF * f32(size[1])) / focal, (y - HALF * f32(size[0])) / focal, ONE
 
 
-def cast(  # noqa: PLR0913 -- the scene, when, where, and the camera
-    geometry: Geometry, frame: int, time: Real, x: Real, y: Real, focal: Real, height: int, width: int
+def cast(
+    geometry: Geometry, frame: int, time: Real, x: Real, y: Real, focal: Real, size: Any
 ) -> tuple[int, Real, Vector]:
     """The nearest shape at a place of a frame, or -1; its depth, and the point of its unit form."""
-    ray = ray_through(x, y, focal, height, width)
-    row, column = cell_of(y * f32(CELLS) / f32(height)), cell_of(x * f32(CELLS) / f32(width))
+    ray = ray_through(x, y, focal, size)
+    row, column = cell_of(y * f32(CELLS) / f32(size[0])), cell_of(x * f32(CELLS) / f32(size[1]))
     shape, depth, point = -1, FAR, (ZERO, ZERO, ZERO)
     for index in range(geometry.spans[frame, row, column, 0], geometry.spans[frame, row, column, 1]):
         candidate = geometry.listed[index]
-        pose = pose_of(geometry, frame, candidate)
-        if pose.nearest >= depth:
+        pose = geometry.poses[frame, candidate]
+        if pose[NEAREST, 0] >= depth:
             break
-        origin = plus(last_column(pose.to_form), last_column(pose.change), time)
+        origin = plus(last_column(pose, 0), last_column(pose, CHANGE), time)
         direction = moved(pose, time, ray, ZERO)
         distance = meet(geometry, geometry.forms[candidate], pose, origin, direction, depth)
         if distance < depth:
@@ -191,7 +208,7 @@ def is_in_shadow(
     for index in range(lighting.spans[frame, row, column, 0], lighting.spans[frame, row, column, 1]):
         candidate = lighting.listed[index]
         if candidate != own:
-            pose = pose_of(geometry, frame, candidate)
+            pose = geometry.poses[frame, candidate]
             origin, direction = moved(pose, time, place, ONE), moved(pose, time, triple(view.light), ZERO)
             if meet(geometry, geometry.forms[candidate], pose, origin, direction, FAR) < FAR:
                 return True
@@ -199,7 +216,7 @@ def is_in_shadow(
 
 
 def meet(
-    geometry: Geometry, form: Record, pose: Record, origin: Vector, direction: Vector, before: Real
+    geometry: Geometry, form: Record, pose: Pose, origin: Vector, direction: Vector, before: Real
 ) -> Real:
     """How far along a ray it first meets a unit form; FAR if it does not, or not ``before`` a distance."""
     if form.kind == SHEET:
@@ -243,12 +260,12 @@ def within_sphere(origin: Vector, direction: Vector) -> tuple[Real, Real]:
     return middle - half, middle + half
 
 
-def through_sheet(pose: Record, origin: Vector, direction: Vector) -> tuple[Real, Real]:
+def through_sheet(pose: Pose, origin: Vector, direction: Vector) -> tuple[Real, Real]:
     """The two distances at which a ray meets a sheet; one of them is huge if that is a plane."""
-    bent = HALF * pose.bend[0] * direction[0], HALF * pose.bend[1] * direction[1], ZERO
+    bent = HALF * pose[BEND, 0] * direction[0], HALF * pose[BEND, 1] * direction[1], ZERO
     a = dot(bent, direction)
     b = TWO * dot(bent, origin) - direction[2]
-    c = HALF * (pose.bend[0] * origin[0] * origin[0] + pose.bend[1] * origin[1] * origin[1]) - origin[2]
+    c = HALF * (pose[BEND, 0] * origin[0] * origin[0] + pose[BEND, 1] * origin[1] * origin[1]) - origin[2]
     discriminant = b * b - FOUR * a * c
     if discriminant < ZERO:
         return FAR, -FAR
@@ -257,7 +274,7 @@ def through_sheet(pose: Record, origin: Vector, direction: Vector) -> tuple[Real
     return min(one, other), max(one, other)
 
 
-def is_solid(geometry: Geometry, form: Record, pose: Record, point: Vector) -> bool:
+def is_solid(geometry: Geometry, form: Record, pose: Pose, point: Vector) -> bool:
     """Whether a point of a unit form lies within its outline, and in none of its holes."""
     if form.has_outline:  # a disc, a clover, a cross or a ring, of a radius of about 1
         u, v, _ = material_point(form, pose, point)
@@ -277,22 +294,22 @@ def shear(amplitude: Real, frequency: Real, phase: Real, along: Real) -> Real:
     return amplitude * cycles * (f32(8) - f32(16) * abs(cycles))
 
 
-def material_point(form: Record, pose: Record, point: Vector) -> Vector:
+def material_point(form: Record, pose: Pose, point: Vector) -> Vector:
     """What stays the same of a point of a unit form from frame to frame: on a sheet, its place unrippled."""
     if form.kind != SHEET:
         return point
     u, v = point[0], point[1]
     if form.ripple[0, 0] != ZERO or form.ripple[1, 0] != ZERO:
-        v -= shear(form.ripple[1, 0], form.ripple[1, 1], pose.phase[1], u)
-        u -= shear(form.ripple[0, 0], form.ripple[0, 1], pose.phase[0], v)
+        v -= shear(form.ripple[1, 0], form.ripple[1, 1], pose[PHASE, 1], u)
+        u -= shear(form.ripple[0, 0], form.ripple[0, 1], pose[PHASE, 0], v)
     return u, v, ZERO
 
 
-def normal_of(form: Record, pose: Record, point: Vector) -> Vector:
+def normal_of(form: Record, pose: Pose, point: Vector) -> Vector:
     """A normal of the unit form, of any length and to either side."""
     x, y, z = point
     if form.kind == SHEET:
-        return pose.bend[0] * x, pose.bend[1] * y, -ONE
+        return pose[BEND, 0] * x, pose[BEND, 1] * y, -ONE
     if form.kind == CYLINDER:
         return (ZERO, ZERO, z) if z * z > x * x + y * y else (x, y, ZERO)
     if form.kind == BOX or form.kind == ROOM:
@@ -302,7 +319,7 @@ def normal_of(form: Record, pose: Record, point: Vector) -> Vector:
     return point
 
 
-def unwrapped(form: Record, pose: Record, point: Vector) -> tuple[Real, Real]:
+def unwrapped(form: Record, pose: Pose, point: Vector) -> tuple[Real, Real]:
     """A point's place on the plane of its texture, in world units. A solid is painted from six sides."""
     x, y, z = times(material_point(form, pose, point), form.radii)
     if form.kind == SHEET:
@@ -320,10 +337,10 @@ def unwrapped(form: Record, pose: Record, point: Vector) -> tuple[Real, Real]:
 def shade(geometry: Geometry, lighting: Lighting, frame: int, time: Real, ray: Vector, hit: Any) -> Vector:
     """The colour of what ``cast`` has hit: Lambert's law with shadows, and Blinn's highlight."""
     shape, depth, point = hit
-    form, pose = geometry.forms[shape], pose_of(geometry, frame, shape)
+    form, pose = geometry.forms[shape], geometry.poses[frame, shape]
     paint, view = lighting.paints[shape], lighting.views[frame]
     towards_camera = unit(scaled(ray, -ONE))
-    normal = unit(transposed(pose.to_form, normal_of(form, pose, point)))
+    normal = unit(transposed(pose, normal_of(form, pose, point)))
     facing = dot(normal, towards_camera)
     normal = scaled(normal, copysign(ONE, facing))
 
@@ -417,16 +434,12 @@ def gaussian(seed: int) -> Real:
     return (red + green + blue) * (TWO / WHITE) - f32(3)
 
 
-def pose_of(geometry: Geometry, frame: int, shape: int) -> Record:
-    return geometry.poses[frame * len(geometry.forms) + shape]
-
-
-def moved(pose: Record, time: Real, vector: Vector, last: Real) -> Vector:
+def moved(pose: Pose, time: Real, vector: Vector, last: Real) -> Vector:
     """A point, whose ``last`` coordinate is 1, or a direction, in the frame of a unit form."""
     return (
-        affine(pose.to_form, 0, vector, last) + time * affine(pose.change, 0, vector, last),
-        affine(pose.to_form, 1, vector, last) + time * affine(pose.change, 1, vector, last),
-        affine(pose.to_form, 2, vector, last) + time * affine(pose.change, 2, vector, last),
+        affine(pose, 0, vector, last) + time * affine(pose, CHANGE, vector, last),
+        affine(pose, 1, vector, last) + time * affine(pose, CHANGE + 1, vector, last),
+        affine(pose, 2, vector, last) + time * affine(pose, CHANGE + 2, vector, last),
     )
 
 
@@ -434,8 +447,8 @@ def affine(matrix: Any, row: int, vector: Vector, last: Real) -> Real:
     return dot((matrix[row, 0], matrix[row, 1], matrix[row, 2]), vector) + matrix[row, 3] * last
 
 
-def last_column(matrix: Any) -> Vector:
-    return matrix[0, 3], matrix[1, 3], matrix[2, 3]
+def last_column(matrix: Any, first: int) -> Vector:
+    return matrix[first, 3], matrix[first + 1, 3], matrix[first + 2, 3]
 
 
 def transposed(matrix: Any, vector: Vector) -> Vector:
@@ -483,11 +496,9 @@ def probe(
     """A CPU's loop over places (P 2) of some frames. It writes shape, depth and material point (P 5)."""
     for index in range(len(frames)):
         frame = frames[index]
-        shape, depth, point = cast(
-            geometry, frame, ZERO, xy[index, 0], xy[index, 1], focal[frame], size[0], size[1]
-        )
+        shape, depth, point = cast(geometry, frame, ZERO, xy[index, 0], xy[index, 1], focal[frame], size)
         if shape >= 0:
-            point = material_point(geometry.forms[shape], pose_of(geometry, frame, shape), point)
+            point = material_point(geometry.forms[shape], geometry.poses[frame, shape], point)
         found[index, 0], found[index, 1] = shape, depth
         found[index, 2], found[index, 3], found[index, 4] = point
 

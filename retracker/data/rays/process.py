@@ -10,14 +10,16 @@ import multiprocessing
 import os
 import pickle
 import secrets
+import signal
 import subprocess
 import sys
 import threading
 import weakref
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from importlib.util import find_spec
-from multiprocessing.connection import Client, Listener
+from multiprocessing.connection import Client, Connection, Listener, arbitrary_address, default_family  # type: ignore[attr-defined]
 from typing import Any
 
 import numpy as np
@@ -25,8 +27,9 @@ import torch
 from jaxtyping import UInt8
 
 from retracker.data.rays.cpu import on_cpu
-from retracker.data.rays.kernels import Geometry, Lighting
+from retracker.data.rays.kernels import CELLS, FORM, LEVELS, PAINT, POSE_SHAPE, VIEW, Geometry, Lighting
 from retracker.data.rays.rendering import Renderer
+from retracker.host import signals
 
 log = logging.getLogger(__name__)
 MOST_WAITING = 256  # workers
@@ -42,16 +45,16 @@ class RenderProcess:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env={**os.environ, **environment},
-            start_new_session=True,  # Ctrl-C and a scheduler's signals let the workers finish their clips
+            start_new_session=True,  # Ctrl-C lets the workers finish their clips
         )
         assert process.stdin is not None and process.stdout is not None
         self._end = weakref.finalize(self, _end, process)
-        self._key, self._address = secrets.token_bytes(), ""
+        self._key, self._address = secrets.token_bytes(), arbitrary_address(default_family)
         self._is_over = multiprocessing.get_context("spawn").RawValue("b")  # also works with forked workers
         try:
-            pickle.dump(self._key, process.stdin)
+            pickle.dump((self._key, self._address), process.stdin)
             process.stdin.flush()
-            self._address = pickle.load(process.stdout)
+            pickle.load(process.stdout)  # it listens
         except EOFError, OSError, pickle.UnpicklingError:
             self._give_up("its process did not start")
 
@@ -103,30 +106,50 @@ def render_process(device: torch.device) -> RenderProcess | None:
 
 
 def serve(renderer: Renderer) -> None:
-    """Answer one worker after the other, until the renderer fails or the starting process is gone."""
-    key = pickle.load(sys.stdin.buffer)
+    """Answer the workers until the starting process ends this one, or is gone."""
+    key, address = pickle.load(sys.stdin.buffer)
     threading.Thread(target=lambda: (os.read(0, 1), os._exit(0)), daemon=True).start()
-    with Listener(backlog=MOST_WAITING, authkey=key) as listener:
-        pickle.dump(listener.address, sys.stdout.buffer)
+    for number in signals("SIGTERM", "SIGUSR1"):  # a scheduler sends them to all, and the run ends its step
+        signal.signal(number, signal.SIG_IGN)
+    checked, device = _Checked(renderer), ThreadPoolExecutor(1)  # the transfers have their own threads
+
+    def answer(connection: Connection) -> None:
+        with suppress(EOFError, OSError), connection:  # a worker may die
+            connection.send(device.submit(checked, *connection.recv()).result())
+
+    with Listener(address, backlog=MOST_WAITING, authkey=key) as listener:
+        pickle.dump(None, sys.stdout.buffer)
         sys.stdout.flush()
         os.dup2(2, 1)  # nobody reads the pipe any more
-        answer: np.ndarray | str | None = None
-        while not isinstance(answer, str):
-            with suppress(EOFError, OSError), listener.accept() as connection:  # a worker may die
-                answer = _answer(renderer, *connection.recv(), is_first=answer is None)
-                connection.send(answer)
+        device.submit(renderer, *_nothing(), 1, 1)  # it compiles while the run builds its model
+        while True:
+            with suppress(EOFError, OSError):
+                threading.Thread(target=answer, args=(listener.accept(),)).start()
 
 
-def _answer(
-    renderer: Renderer, geometry: Geometry, lighting: Lighting, height: int, width: int, *, is_first: bool
-) -> np.ndarray | str:
-    """The frames, or why there are none. The very first frame is compared with the CPU's."""
-    try:
-        video = renderer(geometry, lighting, height, width)
-    except Exception as error:  # noqa: BLE001 -- the compiler and the driver raise all kinds
-        return f"{type(error).__name__}: {str(error).strip().partition('\n')[0]}"
-    if is_first:
-        expected = on_cpu(geometry, lighting._replace(views=lighting.views[:1]), height, width)
-        if (difference := np.abs(video[:1].astype(float) - expected).mean()) > MOST_DIFFERENCE:
-            return f"its first frame differs from the CPU's by {difference:.1f} grey levels"
-    return video
+class _Checked:
+    """Gives a renderer's frames, or why there are none. The very first frame is compared with the CPU's."""
+
+    def __init__(self, renderer: Renderer) -> None:
+        self._renderer = renderer
+        self._is_trusted = False
+
+    def __call__(self, geometry: Geometry, lighting: Lighting, height: int, width: int) -> np.ndarray | str:
+        try:
+            video = self._renderer(geometry, lighting, height, width)
+        except Exception as error:  # noqa: BLE001 -- the compiler and the driver raise all kinds
+            return f"{type(error).__name__}: {str(error).strip().partition('\n')[0]}"
+        if not self._is_trusted:
+            expected = on_cpu(geometry, lighting._replace(views=lighting.views[:1]), height, width)
+            if (difference := np.abs(video[:1].astype(float) - expected).mean()) > MOST_DIFFERENCE:
+                return f"its first frame differs from the CPU's by {difference:.1f} grey levels"
+            self._is_trusted = True
+        return video
+
+
+def _nothing() -> tuple[Geometry, Lighting]:
+    """A frame in which no shape is listed, with the types of any other."""
+    lists = np.zeros((1, CELLS, CELLS, 2), np.int32), np.zeros(1, np.int32)
+    poses, levels = np.zeros((1, 1, *POSE_SHAPE), np.float32), np.zeros((LEVELS, 2), np.int32)
+    geometry = Geometry(np.zeros(1, FORM), poses, *lists, atlas=levels, levels=levels)
+    return geometry, Lighting(np.zeros(1, PAINT), np.ones(1, VIEW), *lists)

@@ -16,7 +16,20 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.data.rays import cpu
-from retracker.data.rays.kernels import CELLS, DOME, LEVELS, NEAR, POSE, SHEET, Geometry, shear
+from retracker.data.rays.kernels import (
+    BEND,
+    CELLS,
+    CHANGE,
+    DOME,
+    LEVELS,
+    NEAR,
+    NEAREST,
+    PHASE,
+    POSE_SHAPE,
+    SHEET,
+    Geometry,
+    shear,
+)
 from retracker.types import DenseFlow, TensorStruct
 
 SAME_POINT = 0.01  # of a unit form: a ray that grazes it finds a point less exactly than others do
@@ -40,7 +53,7 @@ class Shot:
 
     forms: np.ndarray  # S of ``kernels.FORM``
     to_camera: Float[np.ndarray, "F S 3 4"]  # from each unit form
-    bend: Float[np.ndarray, "F S 2"]  # these two as in ``kernels.POSE``
+    bend: Float[np.ndarray, "F S 2"]  # these two as in a pose of ``kernels``
     phase: Float[np.ndarray, "F S 2"]
     focal: Float[np.ndarray, " F"]  # px
     height: int
@@ -73,23 +86,24 @@ class Shot:
     @cached_property
     def geometry(self) -> Geometry:
         """As the kernels take it; with textures only if a shape has holes."""
-        poses = np.zeros(self.to_camera.shape[:2], POSE)
-        poses["to_form"], poses["bend"], poses["phase"] = inverse(self.to_camera), self.bend, self.phase % 1
+        depths = self.corners[..., 2]
+        nearest = np.where(self.is_bounded, depths.min(-1), 0)
+        poses = np.zeros((*nearest.shape, *POSE_SHAPE), np.float32)
+        poses[:, :, :3], poses[:, :, NEAREST, 0] = inverse(self.to_camera), nearest
+        poses[:, :, BEND, :2], poses[:, :, PHASE, :2] = self.bend, self.phase % 1
         if self.exposure is not None:
             start, end = inverse(self.exposure)
-            poses["change"] = (end - start) / 2
-        depths = self.corners[..., 2]
-        poses["nearest"] = np.where(self.is_bounded, depths.min(-1), 0)
+            poses[:, :, CHANGE:BEND] = (end - start) / 2
 
         size = np.array([self.width, self.height])
         xy = self.corners[..., :2] / np.maximum(depths, NEAR)[..., None] * self.focal[:, None, None, None]
         cells = (xy / size + 0.5) * CELLS
-        is_anywhere = (poses["nearest"] < NEAR)[..., None]
+        is_anywhere = (nearest < NEAR)[..., None]
         low, high = np.where(is_anywhere, 0, cells.min(-2)), np.where(is_anywhere, CELLS, cells.max(-2))
         is_ahead = ~self.is_bounded | (depths.max(-1) > NEAR)
-        spans, listed = listed_by_cell(low, high, is_ahead, poses["nearest"].argsort(-1))
+        spans, listed = listed_by_cell(low, high, is_ahead, nearest.argsort(-1))
         atlas = atlas_of(self.textures if self.forms["holes"].any() else ())
-        return Geometry(self.forms, poses.ravel(), spans, listed, *atlas)
+        return Geometry(self.forms, poses, spans, listed, *atlas)
 
 
 def raycast(
