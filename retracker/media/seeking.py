@@ -6,7 +6,11 @@ from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 
+import numpy as np
+
 KEPT_VIDEOS = 16
+PAUSE = 1.5  # of the usual step between frames
+FINE_TICKS = 10  # in the usual step: with more, no camera takes two frames one tick apart
 
 
 @dataclass(frozen=True)
@@ -28,6 +32,28 @@ class SeekTable:
         """The last key frame up to this frame. A video that was trimmed may begin without one."""
         count = bisect_right(self.keys, number)
         return self.keys[count - 1] if count else None
+
+
+def has_joint(packets: list[tuple[int, bool]]) -> bool:
+    """Whether clips were joined in a way that hides from their packets which frames a decoder gives.
+
+    Each packet, in the order of decoding, is its presentation time and whether it is a key frame.
+    """
+    times = np.array([time for time, _ in packets])
+    keys = np.flatnonzero([is_key for _, is_key in packets[1:]]) + 1
+    if not len(keys) or (np.diff(times) > 0).all():
+        return False
+    steps = np.diff(np.sort(times))
+    usual = np.median(steps)
+    last_before = np.maximum.accumulate(times)[keys - 1]
+    first_after = np.minimum.accumulate(times[::-1])[::-1][keys]
+
+    overlaps = first_after < last_before
+    # Frames that are shown before their key frame build on earlier ones, which a cut has taken away.
+    lacks_references = (first_after < times[keys]) & (first_after - last_before > PAUSE * usual)
+    # A muxer hides an overlap by setting packets one tick apart, in the order of decoding.
+    is_squeezed = steps.min() == 1 and usual > FINE_TICKS
+    return bool(overlaps.any() or lacks_references.any() or is_squeezed)
 
 
 @dataclass

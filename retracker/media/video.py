@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
-from itertools import dropwhile, groupby, islice, pairwise, takewhile
+from itertools import chain, dropwhile, groupby, islice, pairwise, takewhile
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -24,7 +24,7 @@ from torch import Tensor
 from retracker.media.cropping import Crop, Uncropped, stated_crop
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.layout import as_frame, planar
-from retracker.media.seeking import SeekTable, known_video
+from retracker.media.seeking import SeekTable, has_joint, known_video
 from retracker.media.timing import ANDROID_TAG, UNKNOWN_FPS, Clock, stored_slowdown, usual_rate
 from retracker.media.video_pixels import deep_pixels, is_deep, orientation, rgb_pixels
 from retracker.media.video_streams import as_fraction, is_bare, open_stream, stream_rate
@@ -35,6 +35,7 @@ from retracker.media.video_writer import write_video as write_video
 SQUARE = Fraction(1)  # the width of a pixel by its height
 SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them
 MAX_REORDERED = 16  # frames that may be decoded before one that is shown earlier, in H.264 and H.265
+CHECKED_FRAMES = 5  # from a key frame on: enough to meet a B-frame, if a video has them
 SPARE_PACKETS = 1000  # are read beyond a window's end, as those before frame 0 do not count
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
@@ -270,10 +271,15 @@ def _stamped_from_key(
         num_certain = len(table.times) - (MAX_REORDERED if len(packets) == limit else 0)
         if not (key := table.key_before(min(start, num_certain))) or not stream.time_base or is_bare(stream):
             return 0, False
+        decoded = islice(_decode_from_key(container, stream, table, key), num_certain - key)
+        # A bare stream that was copied into a container has its times in the order of decoding.
+        checked = list(islice(decoded, CHECKED_FRAMES))
+        if len(checked) < min(CHECKED_FRAMES, num_certain - key):
+            return 0, False
         for ticks in table.times[:key]:
             yield stream, float(ticks * stream.time_base), None
         count = key
-        for _, frame in islice(_decode_from_key(container, stream, table, key), num_certain - key):
+        for _, frame in chain(checked, decoded):
             yield stream, _stamp(stream, frame), frame
             count += 1
         is_cut = any(packet.is_cut for packet in packets)  # decoding from the start says so
@@ -334,6 +340,8 @@ def _decode_from_key(
 
 def _table_of_packets(path: str | Path, stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
     times = _presentation_times(stream, packets)
+    if has_joint([(packet.pts, packet.is_key) for packet in packets if packet.pts is not None]):
+        return SeekTable()
     if times and (packets[0].pts != times[0] or not packets[0].is_key):  # it was trimmed, or cut out
         times = times[_num_skipped(path, times) :]
     keys = {packet.pts for packet in packets if packet.is_key}

@@ -1,5 +1,6 @@
 """A window of a video has exactly the frames and the times that decoding from its start gives."""
 
+import av
 import numpy as np
 import pytest
 import torch
@@ -70,6 +71,49 @@ def test_windows_of_edited_and_damaged_files(tmp_path, monkeypatch, name, change
     path = encode(tmp_path / name, (*H264, numbered(100)))
     change(path)
     check_windows(path, monkeypatch, seeks)
+
+
+def copy_packets(path, packets, stream):
+    """Write packets as FFmpeg's command does, which moves one that comes too early just behind the last."""
+    with av.open(str(path), "w") as container:
+        copied, earliest = container.add_stream_from_template(stream), packets[0].dts
+        for packet in packets:
+            packet.dts = max(packet.dts, earliest)
+            packet.pts, packet.stream, earliest = max(packet.pts, packet.dts), copied, packet.dts + 1
+            container.mux(packet)
+    return path
+
+
+JOINTS = {  # the clips, and the pause between them in frames
+    "overlap": (H264, H264, -4.4),
+    "overlap of less than the decoder's delay": (H264, H264, -0.4),
+    "overlap behind a clip without B-frames": (x264("bframes=0"), H264, -4.4),
+    "pause before an open group": (HEVC, HEVC, 6),
+}
+
+
+@pytest.mark.parametrize(("first", "second", "pause"), JOINTS.values(), ids=JOINTS)
+def test_windows_of_joined_clips(tmp_path, monkeypatch, first, second, pause):
+    one = encode(tmp_path / "one.ts", (*first, numbered(35)))
+    two = encode(tmp_path / "two.ts", (*second, numbered(70)))
+    with av.open(str(one)) as before, av.open(str(two)) as after:
+        head, tail = ([packet for packet in clip.demux() if packet.size] for clip in (before, after))
+        tail = tail[[t for t, packet in enumerate(tail) if packet.is_keyframe][1] :]
+        start = max(packet.pts for packet in head) + round((1 + pause) * head[0].duration)
+        shift = start - min(packet.pts for packet in tail)
+        for packet in tail:
+            packet.pts, packet.dts = packet.pts + shift, packet.dts + shift
+        path = copy_packets(tmp_path / "joined.ts", head + tail, before.streams.video[0])
+    check_windows(path, monkeypatch, seeks=False)
+
+
+def test_windows_of_b_frames_whose_times_follow_the_order_of_decoding(tmp_path, monkeypatch):
+    with av.open(str(encode(tmp_path / "a.mp4", (*x264("bframes=2:b-adapt=0"), numbered(60))))) as clip:
+        packets = [packet for packet in clip.demux() if packet.size]
+        for packet in packets:
+            packet.pts = packet.dts = packet.dts + 2 * packets[0].duration
+        path = copy_packets(tmp_path / "b.mp4", packets, clip.streams.video[0])
+    check_windows(path, monkeypatch, seeks=False)
 
 
 @pytest.mark.parametrize("name", ["a.mpg", "a.ts", "a.m2v", "a.avi"])
