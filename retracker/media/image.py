@@ -88,7 +88,7 @@ def read_pixels(path: str | Path) -> np.ndarray:
     if path.suffix.lower()[1:] in RAW_ENDINGS:  # PIL would read the thumbnail
         raise ValueError(f"{path}: is a camera's raw file, which is not read; {SAVE_AS}")
     if is_plate(path):
-        return read_plate(path)
+        return read_plate(path).pixels
     return TiffPages(path, as_image=True)[0] if is_tiff(path) else _decode(path, str(path))
 
 
@@ -441,7 +441,7 @@ def resize_lanczos(image: UInt8[np.ndarray, "H W 3"], size: tuple[int, int]) -> 
 def image_size(path: str | Path) -> tuple[int, int]:
     """Height and width of an image as it is stored, if possible from its header alone."""
     if is_plate(file := existing_file(path)):
-        height, width, *_ = read_plate(file).shape
+        height, width, *_ = read_plate(file).pixels.shape
         return height, width
     with _opened(file, str(path)) as image:
         return image.height, image.width

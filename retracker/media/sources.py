@@ -40,7 +40,7 @@ from retracker.media.image import (
     value_range,
 )
 from retracker.media.layout import planar
-from retracker.media.plates import is_plate
+from retracker.media.plates import is_plate, read_plate
 from retracker.media.series import find_series, order_listed
 from retracker.media.timing import UNKNOWN_FPS, check_fps, is_watchable
 from retracker.media.video import (
@@ -288,6 +288,13 @@ class ImageFiles(FrameArray):
         self.where = str(files[0] if self._is_stack else where)
         if not self._is_stack and is_tiff(existing_file(files[0])):
             self.fps = TiffPages(files[0], as_image=True).video.fps
+
+    @cached_property
+    def pixel_aspect(self) -> Fraction:  # type: ignore[override]  # lazy, since it decodes a frame
+        for file in self.window.take(self.files):
+            with suppress(ValueError, OSError):  # raised again if that frame is read
+                return read_plate(file).pixel_aspect if is_plate(file) else SQUARE
+        return SQUARE
 
     def name(self, index: int) -> str:
         return super().name(index) if self._is_stack else str(self.files[self.window.number(index)])

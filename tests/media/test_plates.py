@@ -1,5 +1,6 @@
 """Folders of EXR and DPX frames are videos, and linear light is seen as a screen shows it."""
 
+import sys
 from fractions import Fraction
 
 import av
@@ -18,12 +19,19 @@ SHARES = SEEN / 255
 LIGHT = np.where(SHARES < 0.04045, SHARES / 12.92, ((SHARES + 0.055) / 1.055) ** 2.4).astype(np.float32)
 
 
-def write_plate(path, pixels, given, stored=None, **options):
+def write_plate(path, pixels, given, stored=None, aspect=1, **options):
     frame = av.VideoFrame.from_ndarray(np.ascontiguousarray(pixels), format=given).reformat(format=stored)
     encoder = av.CodecContext.create(path.suffix[1:], "w")
     encoder.width, encoder.height, encoder.pix_fmt = frame.width, frame.height, frame.format.name
     encoder.time_base, encoder.options = Fraction(1, 24), options
+    encoder.sample_aspect_ratio = Fraction(aspect)
     path.write_bytes(b"".join(map(bytes, encoder.encode(frame) + encoder.encode(None))))
+    return path
+
+
+def write_exr(path, channels, **header):
+    openexr = pytest.importorskip("OpenEXR")
+    openexr.File(header, {name: np.array(values) for name, values in channels.items()}).write(str(path))
     return path
 
 
@@ -76,3 +84,54 @@ def test_a_damaged_frame_is_named(tmp_path, name):
     path.write_bytes(path.read_bytes()[:200])
     with pytest.raises(ValueError, match=rf"a\.{ending}: cannot be read as {ending.upper()}"):
         read_image(path)
+
+
+@pytest.mark.parametrize("name", ["floats", "half floats"])
+@pytest.mark.parametrize("is_padded", [False, True])
+def test_an_exr_frame_that_is_cut_off_is_named(tmp_path, name, is_padded):
+    pytest.importorskip("OpenEXR")
+    _, frames, given, _, options = PLATES[name]
+    paths = [write_plate(tmp_path / f"{t}.exr", frames[t], given, **options) for t in range(3)]
+    content = paths[1].read_bytes()
+    paths[1].write_bytes(content[: len(content) // 2].ljust(is_padded * len(content), b"\0"))
+    with pytest.raises(ValueError, match=r"1\.exr: .* cut off"):
+        pixels(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("data_start", "display_start"),
+    [((0, 0), (8, 5)), ((-8, -5), (0, 0)), ((9, 4), (0, 0)), ((0, 0), (-9, -4)), ((30, 20), (30, 20))],
+)
+def test_an_exr_frame_is_its_display_window(tmp_path, data_start, display_start):
+    def window(x, y, width, height):
+        return np.int32([x, y]), np.int32([x + width - 1, y + height - 1])
+
+    windows = {"dataWindow": window(*data_start, 51, 48), "displayWindow": window(*display_start, 40, 30)}
+    path = write_exr(tmp_path / "a.exr", {"RGB": LIGHT[0]}, **windows)
+    x, y = np.subtract(display_start, data_start) + 10
+    expected = np.pad(SEEN[0], [(10, 10), (10, 10), (0, 0)])[y : y + 30, x : x + 40]
+    assert np.abs(pixels(path)[0] - expected).max() <= 1 and image_size(path) == (30, 40)
+
+
+def test_an_exr_without_colours_is_refused_with_its_channels(tmp_path):
+    with pytest.raises(ValueError, match=r"a\.exr: expected .* got depth\.Z"):
+        read_image(write_exr(tmp_path / "a.exr", {"depth.Z": LIGHT[0, ..., 0]}))
+
+
+@pytest.mark.parametrize("name", ["half floats", "alpha", "grey"])
+def test_without_openexr_the_frame_is_the_same_and_the_extra_is_named(tmp_path, monkeypatch, name):
+    _, frames, given, _, options = PLATES[name]
+    path = write_plate(tmp_path / "a.exr", frames[0], given, aspect=2, **options)
+    expected = pixels(path)
+    monkeypatch.setitem(sys.modules, "OpenEXR", None)
+    with pytest.warns(UserWarning, match=r"retracker\[exr\]"):
+        assert np.array_equal(pixels(path), expected) and open_frames(path).pixel_aspect == 2
+
+
+@pytest.mark.parametrize("aspect", [Fraction(1), Fraction(2), Fraction(10, 11)])
+@pytest.mark.parametrize("name", ["floats", "10 bits"])
+def test_a_plate_has_the_pixel_aspect_that_its_first_whole_frame_states(tmp_path, name, aspect):
+    ending, frames, given, stored, _ = PLATES[name]
+    paths = [write_plate(tmp_path / f"{t}.{ending}", frames[t], given, stored, aspect) for t in range(2)]
+    paths[0].write_bytes(paths[0].read_bytes()[:200])
+    assert open_frames(tmp_path).pixel_aspect == open_frames(paths[1], fps=24).pixel_aspect == aspect
