@@ -20,11 +20,10 @@ from retracker.media.sources import FrameSource
 from retracker.media.sparse_tracks import SparseTracks, video_of
 from retracker.media.track_files import frame_numbers
 from retracker.results.tracked_frames import Progress, frames_to_draw
-from retracker.results.views import MIN_MATCHES, View, choose_keyframes
+from retracker.results.views import MIN_KEYFRAMES, MIN_MATCHES, View, choose_keyframes
 from retracker.types import VideoTracks
 
 DATABASE, IMAGES, TABLE = "database.db", "images", "keyframes.csv"
-MIN_KEYFRAMES = 3  # COLMAP's mapper ignores points that only two images show
 PAIR_STEPS = tuple(2**power for power in range(10))  # in keyframes, as in COLMAP's sequential matching
 JPEG_QUALITY = 95
 # A match may lie this share of the longer side from its epipolar line, but within these limits in pixels.
@@ -47,7 +46,7 @@ def write_colmap(
     if len(keyframes) < MIN_KEYFRAMES:
         raise ValueError(
             f"COLMAP needs at least {MIN_KEYFRAMES} keyframes, but the points move only enough for "
-            f"{len(keyframes)}; track more frames of a moving camera"
+            f"{len(keyframes)}; track more frames of a moving camera, and mask what travels with it"
         )
 
     numbers = frame_numbers(video)

@@ -153,6 +153,36 @@ def test_a_keyframe_follows_motion_or_comes_before_a_loss_of_points(step_px, exp
     assert [view.t for view in choose_keyframes(sliding(40, step_px), (100, 1000))] == expected
 
 
+def with_gripper(scene, count, closes_at=None):
+    """Add points that tremble in their places, and are 5 pixels further right once the gripper has closed."""
+    generator = torch.Generator().manual_seed(0)
+    places = 10 + 40 * torch.rand(count, 2, generator=generator)
+    gripper = places + 0.05 * torch.randn(len(scene), count, 2, generator=generator)
+    if closes_at is not None:
+        gripper[closes_at:, :, 0] += 5
+    tracks = torch.cat([scene, gripper], dim=1)
+    ones = torch.ones(tracks.shape[:2])
+    return replace(WALK, tracks=tracks, visible=ones > 0, confidence=ones)
+
+
+@pytest.mark.parametrize(
+    ("count", "closes_at", "rest"), [(100, None, 0), (600, None, 0), (200, 8, 0), (200, None, 30)]
+)
+def test_a_gripper_in_view_changes_no_keyframe(count, closes_at, rest):
+    scene = WALK.tracks[[0] * rest + [*range(NUM_FRAMES)]]
+    with pytest.warns(UserWarning, match=f"{count} points that stay in place"):
+        keyframes = choose_keyframes(with_gripper(scene, count, closes_at), SIZE)
+    expected = choose_keyframes(with_gripper(scene, 0), SIZE)
+    assert [(view.t, view.points.tolist()) for view in keyframes] == [
+        (view.t, view.points.tolist()) for view in expected
+    ]
+
+
+def test_a_few_points_that_stay_in_place_are_kept_since_they_may_be_the_horizon():
+    result = with_gripper(WALK.tracks, 20)
+    assert all(view.points[-1] == result.tracks.shape[1] - 1 for view in choose_keyframes(result, SIZE))
+
+
 def test_the_pairs_grow_no_faster_than_the_video(pycolmap, monkeypatch):
     """These points also move exactly in parallel, on which one of pycolmap's solvers crashes."""
     monkeypatch.setattr(SparseTracks, "in_columns", None)

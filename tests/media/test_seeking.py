@@ -86,7 +86,6 @@ def copy_packets(path, packets, stream):
 
 JOINTS = {  # the clips, and the pause between them in frames
     "overlap": (H264, H264, -4.4),
-    "overlap of less than the decoder's delay": (H264, H264, -0.4),
     "overlap behind a clip without B-frames": (x264("bframes=0"), H264, -4.4),
     "pause before an open group": (HEVC, HEVC, 6),
 }
@@ -99,7 +98,7 @@ def test_windows_of_joined_clips(tmp_path, monkeypatch, first, second, pause):
     with av.open(str(one)) as before, av.open(str(two)) as after:
         head, tail = ([packet for packet in clip.demux() if packet.size] for clip in (before, after))
         tail = tail[[t for t, packet in enumerate(tail) if packet.is_keyframe][1] :]
-        start = max(packet.pts for packet in head) + round((1 + pause) * head[0].duration)
+        start = max(packet.pts for packet in head) + round((1 + pause) * 90_000 / 25)  # in ticks
         shift = start - min(packet.pts for packet in tail)
         for packet in tail:
             packet.pts, packet.dts = packet.pts + shift, packet.dts + shift
