@@ -44,6 +44,15 @@ def write_dicom(path, frames=FRAMES, colours="RGB", *, as_jpeg=False, is_deflate
     return path
 
 
+def write_series(folder, frames, **columns):
+    """A DICOM file without an ending for each grey frame. Each of the ``columns`` has a value for each."""
+    folder.mkdir(exist_ok=True)
+    for number, frame in enumerate(frames):
+        tags = {key: values[number] for key, values in columns.items()}
+        write_dicom(folder / f"IM.{263 + number}", frame, "MONOCHROME2", **tags)
+    return folder
+
+
 def write_cropped(path, frames=FRAMES, margins=(4, 12, 10, 2), rotation=0, *, is_mirrored=False):
     """An MP4 whose box "clap" drops so many pixels at the top, bottom, left and right."""
     with av.open(str(path), "w") as file:

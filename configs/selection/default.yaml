@@ -9,7 +9,7 @@ labelled:
   data_root: ${data_root}
 model_labels: # made as `retracker self-train label` makes them
   _target_: retracker.labelling.excerpts.ModelLabels
-  root: ${oc.select:textures,null} # a folder of videos; its images are not used
+  root: ${oc.select:textures,null} # a folder of videos; single images are not used
   teachers: tiny@256,tiny@384,lucas_kanade
   num_points: 64
   frame_step: 2 # every second frame is taken: more happens in a clip

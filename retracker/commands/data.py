@@ -185,6 +185,8 @@ def report_rows(report: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         verdict = f"{count(bad, kind)} of those looked at cannot be read"
     elif unlearnable := report["items_unlearnable"]:
         verdict = f"{count(unlearnable, kind)} of those looked at had no point with labels in two frames"
+    elif left_out := report["labels_without_video"]:
+        verdict = f"no video was found for {count(len(left_out), 'file')} of labels"
     yield report["dataset"], verdict + (f" in {report['root']}" if report["root"] else "")
     scenes = "" if report["scenes"] is None else f" in {count(report['scenes'], 'scene')}"
     frames = "" if report["frames"] is None else f", {count(report['frames'], 'frame')}"

@@ -6,7 +6,7 @@ Each function raises ValueError for an option with which nothing could be learnt
 from argparse import Namespace
 
 from retracker.configuration import quoted
-from retracker.media.sources import videos_in
+from retracker.media.listing import videos_below
 from retracker.shell import pick, refuse
 from retracker.tracking.checks import check_probability
 
@@ -108,7 +108,7 @@ def on_videos(folder: str) -> list[str]:
 
 
 def folder_of_videos(folder: str) -> str:
-    if not videos_in(folder):
+    if not videos_below(folder):
         raise ValueError(f"{folder}: holds no video")
     return quoted(folder)
 

@@ -96,7 +96,7 @@ def check_overrides(overrides: Sequence[str]) -> None:
 def label(arguments: Namespace, out: Path) -> None:
     """Label all videos that are not labelled yet. Damaged ones are named; raises ValueError if all are."""
     recipe = recipe_of(arguments)
-    videos = films_in(arguments.videos, arguments.part)
+    videos = films_in(arguments.videos, arguments.part, out)
     teachers = teachers_of(arguments.teachers, arguments.device)
     check_folder("--out", out)
     labeller = Labeller(teachers, recipe, out)

@@ -31,7 +31,7 @@ def run(arguments: Namespace) -> int:
     args = TrackOptions(**vars(arguments))
     check_arguments(args)
     args = studies.for_study(detecting.without_unused(args))
-    window, videos = chosen_window(args), videos_named(args.video)
+    window, videos = chosen_window(args), videos_named(args.video, stills=args.stills)
     number, num_parts = args.part or (1, 1)
     part = slice(number - 1, None, num_parts)
     if not videos[part]:

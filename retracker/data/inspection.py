@@ -87,6 +87,7 @@ class Inspection:
             "frames": self.num_frames if isinstance(self.dataset, Recordings) else None,
             "items_read": len(self.first_parts),
             "items_unlearnable": self.num_unlearnable,
+            "labels_without_video": getattr(self.dataset, "left_out", []),
             "unusable": self.unusable,
             "faults": self.faults,
             "labels": self.labels.summary() if self.first_parts else None,

@@ -28,6 +28,7 @@ from retracker.data.safe_pickle import BROKEN, read_npy_header, reason_of
 from retracker.host import Outage
 from retracker.media.files import archive_read, existing_file, exists
 from retracker.media.image import read_frame
+from retracker.media.listing import Entries, LocalTree
 
 CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches outlive releases
 PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s between retries: 5 minutes in all
@@ -81,16 +82,23 @@ class Storage:
 
     def names(self, folder: str = "") -> tuple[str, ...]:
         """The names of the files and folders in ``folder``, sorted; none if it does not exist."""
+        files, folders = self.entries(folder)
+        return tuple(sorted({*files, *folders}))
+
+    def entries(self, folder: str) -> Entries:
+        """The same names, those of files apart from those of folders."""
+        if self.local:
+            return LocalTree(self.local).entries(folder)
+        root = self._open(folder)[1]
         try:
-            if self.local:
-                return tuple(sorted(os.listdir(self.local / folder)))
-            root = self._open(folder)[1]
-            found = self._retry(folder, lambda files, place: files.ls(place, detail=False))
+            found = self._retry(folder, lambda files, place: files.ls(place, detail=True))
         except FileNotFoundError, NotADirectoryError:
-            return ()
+            return Entries()
         # Some file systems list a file, or a folder itself among what is in it.
-        below = {PurePosixPath(path).name for path in found if path.strip("/") != root.strip("/")}
-        return tuple(sorted(below))
+        below = [entry for entry in found if entry["name"].strip("/") != root.strip("/")]
+        folders = {PurePosixPath(entry["name"]).name for entry in below if entry["type"] == "directory"}
+        files = {PurePosixPath(entry["name"]).name for entry in below} - folders
+        return Entries(sorted(files), sorted(folders))
 
     def exists(self, path: str) -> bool:
         """Whether there is a file or folder of that name."""

@@ -1,9 +1,9 @@
 """Clips made by warping a single image along a smooth random path, which gives exact labels without depth."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 import cv2
 import numpy as np
@@ -14,18 +14,16 @@ from torch.utils.data import Dataset
 
 from retracker.data.augment import Transform, average_pool, pixel_grid
 from retracker.data.cache import DiskCache
-from retracker.data.datasets.frames import VIDEOS
 from retracker.data.recordings import labelled_clip
 from retracker.data.storage import Storage
+from retracker.data.stored_videos import find_pictures, length_of, load_video, read_picture, read_video_frame
 from retracker.data.synthetic.textures import HELD_OUT, TEXTURES, photograph
 from retracker.geometry.homography import PlaneWarp, affine, thin_plate_moves, thin_plate_spline, turned
-from retracker.media.image import as_video, read_frame
-from retracker.media.video import count_frames, read_frames
+from retracker.media.image import as_video
 from retracker.types import DenseFlow, VideoSample
 
 Frames = slice | Int[Tensor, " F"]
 
-IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".ppm", ".pgm")
 MAX_FRAME = 200  # only a video's first frames are used, since all before the chosen one must be decoded
 WARPS = 2  # part of the seed, which keeps these random numbers independent of the data stream's
 CANDIDATES = 4  # points drawn for each one that is needed, since the image does not fill every frame
@@ -70,24 +68,12 @@ class PictureFolder(PictureSet):
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         self.storage = Storage(root, cache)
-        self.names = [file for file in find_pictures(self.storage) if file.lower().endswith(IMAGES)]
+        self.names = [path for path, is_image in find_pictures(self.storage).items() if is_image]
         if not self.names:
-            raise ValueError(f"{root}: has no image ({' '.join(IMAGES)})")
+            raise ValueError(f"{root}: has no image")
 
     def read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
-        return self.storage.array(self.names[index], read_frame, "rgb")
-
-
-def find_pictures(storage: Storage, folder: str = "") -> Iterator[str]:
-    """Yield the path of every image and video below ``folder``."""
-    for name in storage.names(folder):
-        path = f"{folder}/{name}".lstrip("/")
-        if name.startswith("."):
-            continue
-        if name.lower().endswith(IMAGES + VIDEOS):
-            yield path
-        elif not PurePosixPath(name).suffix or storage.names(path):
-            yield from find_pictures(storage, path)
+        return read_picture(self.storage, self.names[index])
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -138,11 +124,10 @@ class WarpedImages(Dataset[VideoSample]):
                 f"got {self.length}, {self.num_points}, {self.size} and {self.num_frames}"
             )
         self.storage = Storage(self.root, self.cache)
-        self.files = list(find_pictures(self.storage))
+        self._is_image = find_pictures(self.storage)
+        self.files = list(self._is_image)
         if not self.files:
-            raise ValueError(
-                f"{self.root}: has no image ({' '.join(IMAGES)}) and no video ({' '.join(VIDEOS)})"
-            )
+            raise ValueError(f"{self.root}: has no image and no video")
 
     def __len__(self) -> int:
         return self.length
@@ -162,15 +147,10 @@ class WarpedImages(Dataset[VideoSample]):
 
     def _read(self, path: str, rng: np.random.Generator) -> UInt8[np.ndarray, "H W 3"]:
         """Read an image, or a random frame of a video."""
-        if path.lower().endswith(IMAGES):
-            return self.storage.array(path, read_frame, "rgb")
-        num_frames = min(MAX_FRAME, self.storage.load(path, count_frames))
-        frame = int(rng.integers(num_frames))
-
-        def decode(file: Path) -> np.ndarray:
-            return read_frames(file, [frame])[0].permute(1, 2, 0).contiguous().numpy()
-
-        return self.storage.array(path, decode, f"rgb of frame {frame}")
+        if self._is_image[path]:
+            return read_picture(self.storage, path)
+        frame = int(rng.integers(min(MAX_FRAME, load_video(self.storage, path, length_of))))
+        return read_video_frame(self.storage, path, frame)
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,9 @@ from retracker.demo.autosave import Autosave
 from retracker.demo.importing import import_labels
 from retracker.demo.workspace import Workspace
 from retracker.media.files import spare_of
+from retracker.media.folders import is_video
 from retracker.media.labels.formats.project import project_file
+from retracker.media.labels.records import counted
 from retracker.study.errors import UserError
 from retracker.study.project.clips import ListedVideo
 from retracker.study.project.pairing import paired
@@ -17,7 +19,7 @@ from retracker.study.project.project_file import DETECTOR, Project
 from retracker.study.project.reviewed import restore_record
 from retracker.study.project.saved_study import copies_of, name_at, name_in, results_folder
 from retracker.study.project.session import Session
-from retracker.study.project.sources import MAX_VIDEOS, contents_of
+from retracker.study.project.sources import MAX_VIDEOS, Source, contents_of
 from retracker.study.project.store import rename_points
 from retracker.study.project.stored_work import UNREADABLE
 from retracker.study.results.following import follow_videos
@@ -40,7 +42,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     too many, or if the saved work is damaged.
     """
     contents = contents_of(source)
-    videos, remarks = contents.videos, list(contents.remarks)
+    videos, remarks = _playable(source, contents)
     if len(videos) > MAX_VIDEOS:
         advice = "label a folder with some of them, and give the detector to retracker track"
         raise ValueError(f"{source}: has more than the {MAX_VIDEOS} videos that the app opens; {advice}")
@@ -72,6 +74,14 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     if returned:  # the commands do not read the copies
         autosave.mark_unsaved()
     return autosave, remarks
+
+
+def _playable(source: Path, contents: Source) -> tuple[list[Path], list[str]]:
+    """Choose the video files and whatever a project's labels name, and add a remark on the other videos."""
+    videos = [one for one in contents.videos if one in contents.labelled or (is_video(one) and one.is_file())]
+    others = sorted(name_in(source, video).as_posix() for video in {*contents.videos} - {*videos})
+    left_out = f"left out frame folders, image stacks and DICOM ({counted(others)})"
+    return videos, [f"{left_out}, which only retracker track reads"] * bool(others) + contents.remarks
 
 
 def _list(workspace: Workspace, video: Path, relative: Path) -> Session:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from retracker import host
 from retracker.media.files import file_digest, sample_of, seen_from, write_text
 from retracker.media.labels.formats.project import PROJECT, SUFFIX, UPLOADS
-from retracker.study.results.inputs import HOMES
+from retracker.media.listing import HOMES
 
 ORIGIN = ".origin.json"
 

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from math import ceil
-from pathlib import Path
 from typing import cast
 
 import numpy as np
@@ -15,15 +14,15 @@ from torch import Tensor
 
 from retracker.benchmarks.protocol import Tracker
 from retracker.data.augment import select_points
-from retracker.data.datasets.frames import VIDEOS
 from retracker.data.storage import Storage
-from retracker.data.warped_images import find_pictures
+from retracker.data.stored_videos import load_video
 from retracker.geometry.coords import scale_256
 from retracker.labelling.films import Cutting, cut_film
 from retracker.labelling.labeller import Agreement, Checks, agree, as_queries, choose_points, track_both_ways
 from retracker.labelling.teachers import teachers_of
+from retracker.media.listing import find_videos
 from retracker.media.resizing import finest_size, resize
-from retracker.media.sources import open_frames
+from retracker.media.sources import FrameSource
 from retracker.types import Queries, VideoSample
 
 SEARCHED_FRAMES = 3000  # at a video's start: a long video without motion must not be decoded to its end
@@ -70,20 +69,20 @@ class ModelLabels:
         self, storage: Storage, num_clips: int, num_frames: int, report: Callable[[str], None]
     ) -> Iterator[tuple[str, UInt8[Tensor, "T 3 H W"]]]:
         """Named clips of all videos, in a shuffled order. A damaged video must not cost a run its tracker."""
-        paths = [path for path in find_pictures(storage) if path.lower().endswith(VIDEOS)]
+        paths = sorted(find_videos(storage), key=lambda path: path.split("/"))
         for index in np.random.default_rng(0).permutation(len(paths)):
             cut = partial(self.cut, num_clips=ceil(num_clips / len(paths)), num_frames=num_frames)
             try:
-                videos = storage.load(paths[index], cut)
+                videos = load_video(storage, paths[index], cut)
             except (ValueError, OSError) as error:
                 report(f"not model-labelled: {error}")
                 continue
             for number, video in enumerate(videos):
                 yield f"model_labels/{paths[index]}/{number}", video
 
-    def cut(self, path: Path, num_clips: int, num_frames: int) -> list[UInt8[Tensor, "T 3 H W"]]:
+    def cut(self, source: FrameSource, num_clips: int, num_frames: int) -> list[UInt8[Tensor, "T 3 H W"]]:
         """The first clips of a video in which something moves."""
-        taken = islice(open_frames(path).timed(), 0, SEARCHED_FRAMES, self.frame_step)
+        taken = islice(source.timed(), 0, SEARCHED_FRAMES, self.frame_step)
         frames = ((time, self.shrink(frame)) for time, frame in taken)
         clips = cut_film(frames, Cutting(num_frames=num_frames, stride=num_frames), border=None)
         moving = (torch.stack(list(clip)) for _, clip, why_skipped in clips if not why_skipped)

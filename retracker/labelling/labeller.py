@@ -7,7 +7,7 @@ visible. Only the part of a track that leads back to the query is verified.
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -23,17 +23,22 @@ from torch import Tensor
 from retracker.benchmarks.batches import Job, demand_of, in_batches
 from retracker.benchmarks.protocol import NamedMethod, Tracked, Tracker
 from retracker.data.recordings import in_frame
+from retracker.data.stored_videos import length_of
 from retracker.geometry.coords import rescale, scale_256
 from retracker.labelling.films import Cutting, cut_film
 from retracker.matching.matcher import corner_points, grid_points
-from retracker.media.files import write_npz, write_text
+from retracker.media.files import sample_of, write_npz, write_text
+from retracker.media.folders import is_video
+from retracker.media.image import sample_frames
+from retracker.media.listing import Folder, LocalTree
 from retracker.media.resizing import finest_size, resize
-from retracker.media.sources import FrameSource, open_frames, pictures_in
-from retracker.media.video import count_frames, write_video
+from retracker.media.series import natural_order
+from retracker.media.sources import FrameSource, open_frames
+from retracker.media.video import has_packets_of_one_size, write_video
 from retracker.types import TensorStruct, stack, where
 from retracker.visualize.drawing import to_array
 
-HASHED_BYTES = 2**16  # at both ends of a video's file: they identify it
+HASHED_BYTES = 2**16  # at both ends of a compressed video's file: with its size, they identify it
 FPS = 12.0  # of clips whose video has no frame rate
 CORNERS, MOVING = 0.5, 0.25  # shares of the points; the rest is spread evenly
 OVERSAMPLING = 3  # times as many corners are found as are taken: the strongest alone would cluster
@@ -303,7 +308,7 @@ class Labeller:
         if done.exists():
             return
         source = open_frames(path)
-        total = source.declared() if path.is_dir() else count_frames(path) or None
+        total = length_of(source) or None
         for part, first, clip, skip in self._clips_of(source, total):
             file = self.root / part / name / f"{first:06d}.json"
             record: dict[str, object] = {"film": path.name, "first": first, "frames": len(clip)}
@@ -390,9 +395,12 @@ def folder_name(path: Path) -> str:
     if not path.exists():
         raise FileNotFoundError(f"{path}: no such file or folder")
     if path.is_dir():
-        pictures = pictures_in(path)
-        content = "\n".join(picture.name for picture in pictures).encode()
-        content += pictures[0].read_bytes() if pictures else b""
+        frames = [path / name for name in sorted(Folder(LocalTree(path), "").frames, key=natural_order)]
+        sizes = [(frame.name, frame.stat().st_size) for frame in frames]
+        samples = [sample_of(frames[t]) for t in sample_frames(len(frames))] if frames else []
+        content = repr((sizes, samples)).encode()
+    elif not _is_compressed(path):  # episodes that begin and end alike then have one size, too
+        content = sample_of(path).encode()
     else:
         size = path.stat().st_size
         with path.open("rb") as file:
@@ -401,6 +409,12 @@ def folder_name(path: Path) -> str:
             content += file.read(HASHED_BYTES)
     stem = "".join(c if c.isalnum() or c in "-_ " else "_" for c in path.stem) or "film"
     return f"{stem}-{hashlib.sha256(content).hexdigest()[:8]}"
+
+
+def _is_compressed(file: Path) -> bool:
+    with suppress(ValueError):  # damage is named when the video is read
+        return is_video(file) and not has_packets_of_one_size(file)
+    return False
 
 
 def read_json(path: Path) -> dict:

@@ -9,32 +9,30 @@ from typing import cast
 from retracker import checkpoint
 from retracker.configuration import quoted
 from retracker.labelling.labeller import folder_name, read_json
-from retracker.media.folders import is_result, pictures_in, videos_in
+from retracker.media.listing import videos_of
 
 
-def films_in(given: Sequence[str], part: str) -> list[Path]:
-    """A ``part``, such as 3/16, of the videos below the given paths, without duplicates."""
-    videos = {folder_name(path): path for name in given for path in _videos_below(Path(name))}
+def films_in(given: Sequence[str], part: str, out: Path) -> list[Path]:
+    """A ``part``, such as 3/16, of the videos below the given paths, without copies and clips in ``out``."""
+    clips = [(out / split).resolve() for split in ("train", "held_out")]
+    found = (video for path in map(Path, given) for video in (videos_of(path) if path.is_dir() else [path]))
+    videos = _each_once([video for video in found if not any(map(video.resolve().is_relative_to, clips))])
     if not videos:
         raise ValueError(f"{', '.join(given)}: holds no video and no folder of frames")
     number, _, total = part.partition("/")
     if not (number.isdecimal() and total.isdecimal() and 1 <= int(number) <= int(total)):
         raise ValueError(f"--part: expected a share such as 3/16, got {part!r}")
-    return list(videos.values())[int(number) - 1 :: int(total)]
+    return videos[int(number) - 1 :: int(total)]
 
 
-def _videos_below(path: Path) -> list[Path]:
-    """Video files and folders of frames, at any depth."""
-    if not path.is_dir():
-        return [path]
-    videos = [video for video in videos_in(path) if not is_result(video)]
-    frames = pictures_in(path)
-    if videos and frames:
-        raise ValueError(f"{path}: holds videos and images; name the videos, or a folder of frames alone")
-    if frames:
-        return [path]
-    folders = sorted(child for child in path.iterdir() if child.is_dir() and not child.name.startswith("."))
-    return [*videos, *(video for folder in folders for video in _videos_below(folder))]
+def _each_once(videos: list[Path]) -> list[Path]:
+    """Drop copies. Only the videos that share their name and size with another are read."""
+    if missing := [video for video in videos if not video.exists()]:
+        raise FileNotFoundError(f"{missing[0]}: no such file or folder")
+    keys = {video: (video.stem, video.is_file() and video.stat().st_size) for video in videos}
+    counts = Counter(keys.values())
+    distinct = {folder_name(video) if counts[key] > 1 else video: video for video, key in keys.items()}
+    return list(distinct.values())
 
 
 @dataclass(frozen=True, kw_only=True)

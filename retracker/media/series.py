@@ -120,7 +120,19 @@ def order_listed(paths: Sequence[Path], where: str) -> list[Path]:
     return frames
 
 
-def natural_order(path: Path) -> list[tuple[int, str]]:
+def may_be_series(names: Sequence[str]) -> bool:
+    """Whether the names of some files count, as those of frames do. It is far quicker than ordering them."""
+    beginnings = set()
+    for name in names:
+        beginning, *numbered = NUMBER.split(name.rpartition(".")[0].casefold(), maxsplit=1)
+        if numbered and beginning in beginnings:
+            return True
+        beginnings.add(beginning)
+    paths = list(map(Path, names))
+    return len(paths) > 1 and bool(_in_order_of_letters(paths, _stems(paths)))
+
+
+def natural_order(path: str | Path) -> list[tuple[int, str]]:
     """A key that sorts numbers by size, not letter by letter: frame_10 comes after frame_9."""
     return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", str(path))]
 

@@ -24,8 +24,16 @@ from torch.utils.data import IterableDataset
 from retracker.media.cropping import Uncropped, as_path, crop_of, with_frame_size
 from retracker.media.dicom import DicomFrames, is_dicom
 from retracker.media.files import existing_file
-from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in
-from retracker.media.folders import videos_in as videos_in
+from retracker.media.folders import (
+    dicom_images_among,
+    files_matching,
+    is_one_ome_video,
+    is_picture,
+    is_result,
+    is_video,
+    may_be_dicom,
+    pictures_in,
+)
 from retracker.media.image import (
     AnimationFrames,
     TiffPages,
@@ -305,7 +313,7 @@ class ImageFiles(FrameArray):
         return pages
 
     def _stored(self, number: int) -> tuple[float | None, Any]:
-        time, pixels = super()._stored(number) if self._is_stack else (None, _read_still(self.files[number]))
+        time, pixels = super()._stored(number) if self._is_stack else (None, read_still(self.files[number]))
         if time is None and self.fps is not None:
             time = number / self.fps if self._times is None else self._times[number]
         return time, pixels
@@ -314,18 +322,19 @@ class ImageFiles(FrameArray):
         return to_rgb(frame)
 
 
-class DicomFile(FrameArray):
-    """The frames of one DICOM file."""
+class DicomFiles(FrameArray):
+    """The frames of one DICOM file, or of a series with a file for each."""
 
-    def __init__(self, path: str | Path, window: Window) -> None:
-        frames = DicomFrames(Path(path))
+    def __init__(self, where: str, files: Sequence[Path], window: Window) -> None:
+        frames = DicomFrames(files, where)
         super().__init__(frames, window)
-        self.where, self.files = str(path), [Path(path)]
+        self.where, self.files = where, frames.files
         self.fps, self.pixel_aspect, self._times = frames.fps, frames.pixel_aspect, frames.times
+        self._revision = "tags" if frames.has_groups or frames.pixel_aspect != SQUARE else "frames"
 
     @property
     def revision(self) -> str:
-        return "frames"
+        return self._revision
 
     def _stored(self, number: int) -> tuple[float | None, Any]:
         return self._times[number] if self._times else None, self._video[number]
@@ -455,29 +464,29 @@ def open_frames(
 
 def _open_path(name: str, window: Window) -> FrameSource:
     path = Path(name)
-    if path.is_dir():
-        return _open_series(name, pictures_in(path), window)
     if path.is_file():
-        if is_dicom(path) and not is_picture(path):  # it may begin as a TIFF, too
-            return DicomFile(name, window)
+        if _is_dicom(path):
+            return DicomFiles(name, [path], window)
         is_image = is_tiff(path) or is_plate(path) or _needs_pillow(path)
         return ImageFiles(name, [path], window) if is_image else VideoFile(name, window)
-    pictures = list(filter(is_picture, files_matching(name)))
-    return _open_series(name, pictures, window) if pictures else VideoFile(name, window)
+    files = list(path.iterdir()) if path.is_dir() else files_matching(name)
+    pictures = pictures_in(path) if path.is_dir() else list(filter(is_picture, files))
+    pictures = [picture for picture in pictures if not is_result(picture)] or pictures
+    if sum(may_be_dicom(file.name) for file in files) > len(pictures):  # which may be a series' previews
+        pictures = max(pictures, dicom_images_among(files), key=len)
+    return open_series(name, pictures, window) if pictures or path.is_dir() else VideoFile(name, window)
 
 
-def _open_series(where: str, pictures: list[Path], window: Window) -> FrameSource:
-    """The video that some image files hold, one frame each or as the parts of an OME-TIFF."""
-    pictures = [path for path in pictures if not is_result(path)] or pictures
-    if len(pictures) > 1 and ".ome." in pictures[0].name.lower():
-        with suppress(ValueError):
-            frames = TiffPages(pictures[0]).video.frames
-            if {plane.page.parent.filename for plane, *_ in frames} == {path.name for path in pictures}:
-                return ImageFiles(where, pictures[:1], window)
+def open_series(where: str, pictures: Sequence[Path], window: Window) -> FrameSource:
+    """The video that some files hold, in any order: one frame each, or as the parts of an OME-TIFF."""
+    if pictures and _is_dicom(pictures[0]):
+        return DicomFiles(where, pictures, window)
+    if pictures and is_one_ome_video(pictures[0].parent, [path.name for path in pictures]):
+        return ImageFiles(where, pictures[:1], window)
     try:
         files = find_series(pictures, where)
     except ValueError:
-        _read_still(pictures[0])  # if these are videos, that says more than their names do
+        read_still(pictures[0])  # if these are videos, that says more than their names do
         raise
     return _open_files(where, files, window)
 
@@ -497,6 +506,8 @@ def _open_items(video: Any, window: Window) -> FrameSource:
     head = list(islice(items, 1))
     if head and isinstance(head[0], (str, os.PathLike)):
         files = [existing_file(name) for name in chain(head, items)]
+        if _is_dicom(files[0]):
+            return DicomFiles("the video", files, window)
         return _open_files("the video", order_listed(files, "the video"), window)
     return FrameArray(video, window) if is_indexed else FrameStream(chain(head, items), window)
 
@@ -507,13 +518,17 @@ def _is_indexed(video: object) -> bool:
     return has_items and not isinstance(video, Iterator | IterableDataset)
 
 
+def _is_dicom(path: Path) -> bool:
+    return not is_picture(path) and is_dicom(path)  # a TIFF may have DICOM's signature, too
+
+
 def _needs_pillow(path: Path) -> bool:
     """Whether this is a WebP or an AVIF, of whose animations FFmpeg reads no frame, or only the cover."""
     with path.open("rb") as file:
         return file.read(12)[8:] in (b"WEBP", b"avis")
 
 
-def _read_still(path: Path) -> np.ndarray:
+def read_still(path: Path) -> np.ndarray:
     """The pixels of a file of one frame."""
     pages = TiffPages(path, as_image=True) if is_tiff(existing_file(path)) else None
     if (num_frames := count_pages(path) if pages is None else len(pages)) > 1:

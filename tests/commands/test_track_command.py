@@ -169,8 +169,6 @@ def test_what_fails_takes_nothing_else_with_it(folder, run, capsys):
     assert names == ["a_mkv_tracks.npz", "a_mp4_tracks.npz", "b_tracks.npz"]
     errors = capsys.readouterr().err
     assert "broken.mov: cannot be read as a video" in errors and errors.count("\n") == 1
-    write_image(folder / "films" / "cover.png", torch.zeros(3, 8, 8, dtype=torch.uint8))
-    assert run("track films") == 2 and "holds videos and pictures" in capsys.readouterr().err
 
 
 @pytest.mark.skipif(importlib.util.find_spec("rerun") is None, reason="needs the package rerun-sdk")

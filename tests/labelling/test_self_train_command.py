@@ -14,7 +14,6 @@ from retracker.commands.self_train import model_for
 from retracker.configuration import compose_config
 from retracker.labelling.teachers import teacher_names
 from retracker.labelling.workspace import Workspace
-from retracker.media.image import write_image
 
 SMALL = ("--teachers=lucas_kanade", "--frames=6", "--points=24", "--least-frames=3", "--held-out=0.5")
 BRIEF = ("+debug=fast", "~callbacks.pictures", "trainer.accelerator=cpu", "trainer.devices=1", *CHECKED)
@@ -66,7 +65,6 @@ def test_a_part_is_every_nth_film_and_a_broken_one_is_named(tmp_path, films, cap
 
 def test_a_mistake_is_one_line_and_leaves_no_settings_behind(tmp_path, films, capsys):
     (tmp_path / "empty").mkdir()
-    write_image(film(tmp_path / "mixed" / "a.mp4", pan(2)).with_name("poster.png"), pan(1)[0])
     for message, words in {
         "no checkpoint 'nobody'": [films, "--teachers=nobody"],
         "at least one": [films, "--teachers=,"],
@@ -77,7 +75,6 @@ def test_a_mistake_is_one_line_and_leaves_no_settings_behind(tmp_path, films, ca
         "a share from 0": [films, "--held-out=1"],
         "holds no video": [tmp_path / "empty"],
         "no such file": [tmp_path / "gone"],
-        "holds videos and images": [tmp_path / "mixed"],
     }.items():
         assert label(*words) == 2 and not list(tmp_path.glob("out/*"))
         said = capsys.readouterr().err

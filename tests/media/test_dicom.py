@@ -1,13 +1,14 @@
 """DICOM loops are read whole, and no other file with JPEGs inside is taken for a stream of them."""
 
 import sys
+from fractions import Fraction
 
 import numpy as np
 import pytest
 import torch
-from camera_files import FRAMES, write_dicom, write_stream
+from camera_files import FRAMES, write_dicom, write_series, write_stream
 
-from retracker.media.sources import Window, open_frames
+from retracker.media.sources import WHOLE, Window, open_frames
 from retracker.media.video import probe
 from retracker.study.results.inputs import videos_named
 
@@ -93,3 +94,84 @@ def test_a_folder_or_a_pattern_names_its_loops(tmp_path):
         (tmp_path / name).touch()
     for word in (tmp_path, tmp_path / "*.dcm"):
         assert [video.where[-5:] for video in videos_named([str(word)])] == ["a.dcm", "b.dcm"]
+
+
+def item(**tags):
+    """A sequence of DICOM with one item."""
+    dataset = pytest.importorskip("pydicom").Dataset()
+    dataset.update(tags)
+    return [dataset]
+
+
+def region(unit_x, delta_x):
+    units = {"PhysicalUnitsXDirection": unit_x, "PhysicalUnitsYDirection": 3}
+    return item(PhysicalDeltaX=delta_x, PhysicalDeltaY=0.02, **units)
+
+
+def test_a_pixel_has_the_shape_that_its_file_states(tmp_path):
+    measures = item(PixelMeasuresSequence=item(PixelSpacing=[0.2, 0.1]))
+    for aspect, tags in [
+        (2, {"PixelSpacing": [0.2, 0.4]}),
+        (1, {"PixelSpacing": [1.40625, 1.4062499]}),
+        (Fraction(2, 3), {"ImagerPixelSpacing": [0.3, 0.2]}),
+        (Fraction(3, 4), {"PixelSpacing": [0, 0], "PixelAspectRatio": [4, 3]}),
+        (Fraction(1, 2), {"SharedFunctionalGroupsSequence": measures}),
+        (Fraction(3, 2), {"SequenceOfUltrasoundRegions": region(4, 0.001) + region(3, 0.03)}),  # 4: seconds
+    ]:
+        assert open_frames(write_dicom(tmp_path / "a.dcm", **tags)).pixel_aspect == aspect, tags
+
+
+SHUFFLED = [2, 0, 5, 1, 4, 3]
+
+
+@pytest.mark.parametrize(
+    ("columns", "fps"),
+    [
+        ({"TriggerTime": [40 * t for t in SHUFFLED], "InstanceNumber": range(6)}, 25),
+        ({"AcquisitionTime": [f"12000{t}.5" for t in SHUFFLED], "TriggerTime": [7, 9, 8, 6, 5, 4]}, 1),
+        ({"InstanceNumber": SHUFFLED, "AcquisitionTime": 6 * ["120000"]}, None),
+    ],
+)
+def test_a_series_is_one_video_in_the_order_of_time_however_it_is_named(tmp_path, columns, fps):
+    write_series(tmp_path, GREY[SHUFFLED], **columns)
+    files = list(map(str, tmp_path.iterdir()))
+    sources = [open_frames(tmp_path), open_frames(f"{tmp_path}/IM*"), open_frames(files)]
+    for words in ([str(tmp_path)], [f"{tmp_path}/IM*"], files):
+        [video] = videos_named(words)
+        sources.append(video.open(WHOLE, None))
+    for source in sources:
+        assert np.array_equal(pixels(source), AS_RGB) and source.fps == pytest.approx(fps)
+
+
+@pytest.mark.parametrize(
+    ("columns", "cause"),
+    [
+        ({"ImagePositionPatient": [[0, 0, 8 * (t % 2)] for t in range(6)]}, "holds 2 slices"),
+        ({"SliceLocation": range(6)}, "holds 6 slices"),
+        ({"SeriesInstanceUID": 3 * ["1.2", "1.3"]}, "holds 2 series"),
+        ({"ImageType": 3 * [["ORIGINAL", "M"], ["ORIGINAL", "P"]]}, "holds 2 kinds of images"),
+        ({"TriggerTime": 2 * [0, 40, 80]}, "a moment twice"),
+        ({"InstanceNumber": 6 * [1]}, "no order in time"),
+    ],
+)
+def test_files_that_are_not_the_moments_of_one_slice_are_refused(tmp_path, columns, cause):
+    with pytest.raises(ValueError, match=cause):
+        open_frames(write_series(tmp_path, GREY, **{"InstanceNumber": range(6)} | columns))
+
+
+def test_the_frames_of_an_enhanced_file_follow_their_groups(tmp_path):
+    def enhanced(depths):
+        groups = [
+            item(
+                PlanePositionSequence=item(ImagePositionPatient=[0, 0, z]),
+                CardiacSynchronizationSequence=item(NominalCardiacTriggerDelayTime=20.0 * t),
+            )[0]
+            for t, z in zip(SHUFFLED, depths, strict=True)
+        ]
+        tags = {"PerFrameFunctionalGroupsSequence": groups}
+        return open_frames(write_dicom(tmp_path / "a.dcm", GREY[SHUFFLED], "MONOCHROME2", **tags))
+
+    source = enhanced(3 * [0.049, 0.051])  # one slice, rounded differently
+    assert np.array_equal(pixels(source), AS_RGB) and source.fps == 50
+    with pytest.raises(ValueError, match=r"a\.dcm: holds 2 slices"):
+        enhanced(3 * [0, 8])

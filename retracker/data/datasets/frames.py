@@ -1,11 +1,9 @@
 """Base of the data sets that store a folder of frames and a file of labels per recording."""
 
-import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from functools import partial
 
 import numpy as np
 import torch
@@ -13,14 +11,12 @@ from jaxtyping import Bool, Shaped
 
 from retracker.data.recordings import Recordings, labelled_clip
 from retracker.data.storage import Storage
-from retracker.media.video import read_frames
+from retracker.data.stored_videos import frame_paths, length_of, load_video
+from retracker.media.listing import Folder
 from retracker.types import VideoSample
 
-IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp")
-VIDEOS = (".mp4", ".m4v", ".mov", ".avi", ".mkv", ".webm", ".mpg", ".mpeg", ".ts", ".wmv", ".flv", ".gif")
 ARCHIVES = (".tar.gz", ".tgz", ".tar", ".zip")
 DEPTH = 4  # folders down to a recording: a split or version, a chunk, an archive's name, and its own
-SUFFIX = re.compile(r"\.[a-zA-Z]\w{0,4}$")  # of a file; folders may have dates in their names
 LISTINGS = 16  # in parallel: a network file system answers many as fast as one
 
 
@@ -71,18 +67,14 @@ class FrameFolders(Recordings, ABC):
         return len(self.clips)
 
     def num_frames(self, index: int) -> int:
-        return len(frame_names(self.storage, self.clips[index].images))
+        return load_video(self.storage, self.clips[index].images, length_of)
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
         wanted, clip = list(frames), self.clips[index]
-        images, stored = self.unread(index)
+        _, stored = self.unread(index)
         masks = vars(self.meaning({name: mask[wanted] for name, mask in stored.masks.items()}))
-        if images:
-            video = self.storage.video([images[t] for t in wanted])
-        else:
-            video = self.storage.load(clip.images, partial(read_frames, frames=wanted))
         return labelled_clip(
-            video,
+            load_video(self.storage, clip.images, lambda source: source.read(wanted)),
             torch.from_numpy(stored.tracks[wanted].astype(np.float32)),
             **{name: torch.from_numpy(mask) for name, mask in masks.items() if mask is not None},
             name=f"{self.name}/{clip.folder}",
@@ -91,7 +83,7 @@ class FrameFolders(Recordings, ABC):
     def unread(self, index: int) -> tuple[list[str], Stored]:
         """The paths of a recording's frames (none of a video file), and its labels as they are stored."""
         clip = self.clips[index]
-        images = [f"{clip.images}/{name}" for name in frame_names(self.storage, clip.images)]
+        images = frame_paths(Folder(self.storage, clip.images))
         stored, where = self.stored(clip.labels), self.storage.where(clip.labels)
         arrays, shape = {"tracks": stored.tracks} | stored.masks, stored.tracks.shape
         fits = shape[2:] == (2,) and {mask.shape for mask in stored.masks.values()} == {shape[:2]}
@@ -122,10 +114,10 @@ def find_clips(
     with ThreadPoolExecutor(LISTINGS) as pool:
         for _ in range(DEPTH + 1):
             below: list[str] = []
-            for folder, names in zip(folders, pool.map(storage.names, folders), strict=True):
-                clip = as_clip(folder, names)
+            for folder, entries in zip(folders, pool.map(storage.entries, folders), strict=True):
+                clip = as_clip(folder, tuple(sorted([*entries.files, *entries.folders])))
                 if clip is None:
-                    below += [f"{folder}/{name}".lstrip("/") for name in names if may_be_folder(name)]
+                    below += [f"{folder}/{name}".lstrip("/") for name in entries.folders if name[0] != "."]
                 else:
                     clips.append(clip)
             folders = [folder for folder in below if folder.rpartition("/")[2] not in without]
@@ -146,17 +138,6 @@ def beside(images: str, *labels: str) -> Callable[[str, tuple[str, ...]], Clip |
         return Clip(folder, f"{folder}/{images}".lstrip("/"), f"{folder}/{found[0]}".lstrip("/"))
 
     return as_clip
-
-
-def frame_names(storage: Storage, folder: str) -> list[str]:
-    """The images in a folder, by their numbers; none if it does not exist."""
-    names = [name for name in storage.names(folder) if name.lower().endswith(IMAGES) and name[0] != "."]
-    return sorted(names, key=lambda name: (len(name), name))  # 9.png comes before 10.png
-
-
-def may_be_folder(name: str) -> bool:
-    """Neither hidden nor with a file's suffix."""
-    return name[0] != "." and not SUFFIX.search(name)
 
 
 def to_bool(mask: Shaped[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:

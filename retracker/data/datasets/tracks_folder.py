@@ -7,7 +7,8 @@ The npz holds ``tracks`` (T,N,2), raster pixels of the video, ``visible`` (T,N) 
 all known, ``labelled`` (is visibility known) and ``located`` (is the position known), (T,N) bool.
 """
 
-from collections.abc import Iterator, Sequence
+import warnings
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
@@ -15,10 +16,11 @@ import numpy as np
 from jaxtyping import Float, Int
 
 from retracker.data.cache import DiskCache
-from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Stored, may_be_folder, to_bool
+from retracker.data.datasets.frames import Clip, FrameFolders, Stored, to_bool
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.storage import Storage, npz_names
-from retracker.media.video import count_frames
+from retracker.media.labels.records import counted
+from retracker.media.listing import Folder, Tree, walk
 from retracker.types import VideoSample
 
 LABELS = ".npz"
@@ -27,17 +29,24 @@ NORMALISED_REACH = 2.0  # not 1: points that have left the frame may be marked a
 
 
 class TracksFolder(FrameFolders):
-    """Every labelled clip under ``root``, at any depth. Raises ValueError if there is none."""
+    """Every labelled clip under ``root``, at any depth.
+
+    Warns of labels that have no video. Raises ValueError if there is no clip.
+    """
 
     may_be_sparse = True  # people label few frames; programs label all
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
-        clips = list(_find(storage, ""))
+        clips, self.left_out = find_labelled(storage)
+        left_out = f"left out labels without a video of their name ({counted(self.left_out)})"
+        if any(name.endswith(f"_tracks{LABELS}") for name in self.left_out):
+            left_out += "; a video whose name ends in _tracks is taken for a result with tracks drawn in"
         if not clips:
-            raise ValueError(
-                f"{root}: has no <clip>.npz with a video ({' '.join(VIDEOS)}) or folder of frames of its name"
-            )
+            also = f"; {left_out}" if self.left_out else ""
+            raise ValueError(f"{root}: has no <clip>.npz with a video or folder of frames of its name{also}")
+        if self.left_out:
+            warnings.warn(f"{root}: {left_out}", stacklevel=1)
         super().__init__("tracks_folder", storage, clips)
         self._spans: dict[int, np.ndarray | None] = {}
         self._in_pixels: set[int] = set()  # the clips whose positions have been checked
@@ -45,9 +54,6 @@ class TracksFolder(FrameFolders):
     def scene(self, index: int) -> str:
         """The folder that the clip lies in."""
         return str(PurePosixPath(self.clips[index].folder).parent)
-
-    def num_frames(self, index: int) -> int:
-        return super().num_frames(index) or self.storage.load(self.clips[index].images, count_frames)
 
     def stored(self, path: str) -> Stored:
         keys = self.storage.load(path, npz_names)
@@ -108,17 +114,30 @@ def _sparse_spans(stored: Stored) -> Int[np.ndarray, "S 2"] | None:
     return np.unique(np.stack([frame[:-1], frame[1:]], -1)[is_span], axis=0)
 
 
-def _find(storage: Storage, folder: str) -> Iterator[Clip]:
-    names = [name for name in storage.names(folder) if not name.startswith(".")]
-    videos = {PurePosixPath(name).stem: name for name in reversed(names) if name.lower().endswith(VIDEOS)}
-    present = set(names)
-    for name in names:
-        path, stem = f"{folder}/{name}".lstrip("/"), name.removesuffix(LABELS)
-        video = stem if stem in present else videos.get(stem)
-        if stem != name and video is not None:
-            yield Clip(path.removesuffix(LABELS), f"{folder}/{video}".lstrip("/"), path)
-        elif f"{name}{LABELS}" not in present and may_be_folder(name):
-            yield from _find(storage, path)
+def find_labelled(tree: Tree) -> tuple[list[Clip], list[str]]:
+    """The videos that have labels beside them, and the paths of the labels that have no video."""
+    clips, strays = [], []
+    videos: set[str] = set()
+    for folder in walk(tree):
+        stems = [name.removesuffix(LABELS) for name in folder.files if name.endswith(LABELS)]
+        if not stems:
+            continue
+        files = {PurePosixPath(name).stem: name for name in reversed(folder.videos)}
+        files |= {name: name for name in folder.videos}  # DICOM's names may have dots, but no ending
+        subfolders = set(folder.subfolders)
+        for stem in stems:
+            path = folder.path_of(stem)
+            if stem in subfolders and (stem not in files or Folder(tree, path).is_video):
+                video = path
+            elif stem in files:
+                video = folder.path_of(files[stem])
+            else:  # arrays within a video's folder, such as its depth, are no labels
+                is_within = any(str(parent) in videos for parent in PurePosixPath(path).parents)
+                strays += [] if is_within else [f"{path}{LABELS}"]
+                continue
+            videos.add(video)
+            clips.append(Clip(path, video, f"{path}{LABELS}"))
+    return sorted(clips, key=lambda clip: clip.labels.split("/")), sorted(strays)
 
 
 class Movi(TracksFolder):

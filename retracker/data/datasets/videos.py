@@ -2,16 +2,15 @@
 
 from collections import deque
 from collections.abc import Sequence
-from itertools import islice
 
 import torch
 from numpy.random import Generator
 
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.stream import Source, reading_sample
+from retracker.media.listing import videos_below
 from retracker.media.resizing import resize
-from retracker.media.sources import videos_in
-from retracker.media.video import iterate_video
+from retracker.media.sources import Window, open_frames
 from retracker.types import Queries, VideoSample
 
 
@@ -31,7 +30,7 @@ class UnlabelledVideos(Source):
         short_side: int,
         num_points: int,
     ) -> None:
-        self.paths = videos_in(root)
+        self.paths = videos_below(root)
         if not self.paths:
             raise ValueError(f"{root}: holds no video")
         self.num_frames = None  # short videos give shorter clips
@@ -46,7 +45,7 @@ class UnlabelledVideos(Source):
         stride = int(rng.choice(self.strides))
         end = int(rng.integers(self.latest_start + 1)) + stride * self.longest
         with reading_sample(index):
-            frames = deque(islice(iterate_video(self.paths[index]), 0, end, stride), maxlen=self.longest)
+            frames = deque(open_frames(self.paths[index], Window(end=end, stride=stride)), self.longest)
         if len(frames) < 2:
             raise NoUsablePoints(f"{self.paths[index]}: is too short")
         _, height, width = frames[0].shape

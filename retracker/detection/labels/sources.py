@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.data.datasets.tracks_folder import find_labelled
 from retracker.detection.crops import Image
 from retracker.detection.labels.animals import check_counts
 from retracker.detection.labels.cells import is_answer
@@ -47,6 +47,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.stored_pixels import VIEWERS, doubt_on_turning, upright
 from retracker.media.labels.videos import placed_labels
+from retracker.media.listing import LocalTree
 from retracker.media.resizing import format_size
 from retracker.media.track_files import holds_tracks
 from retracker.results.tracked_frames import Progress
@@ -248,25 +249,23 @@ def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
 def _read_tracks_folder(root: Path) -> LabelFile:
     """Read clips with their labels. Results are refused, as the videos beside them have tracks drawn in."""
     remedy = f"to learn the corrections in results, name these files, as in {root / '*_tracks.npz'}"
-    try:
-        clips = TracksFolder(str(root)).clips
-    except ValueError as error:
-        if project_file(root).is_file():
-            raise ValueError(
-                f"{root}: to learn the labels of the browser app, name {project_file(root)}"
-            ) from error
-        hint = f"; {remedy}" if any(root.glob("*_tracks.npz")) else ""
-        raise unknown_format(f"{error}, and is no project of DeepLabCut or dataset of COCO{hint}") from error
-    if drawn := [clip.images for clip in clips if is_result(root / clip.images)]:
+    clips, unused = find_labelled(LocalTree(root))
+    videos = [name.removesuffix(".npz") + ".mp4" for name in unused]
+    if drawn := [video for video in videos if is_result(root / video)]:
         raise ValueError(f"{root}: has videos with tracks drawn in ({counted(drawn)}); {remedy}")
+    if not clips:
+        if project_file(root).is_file():
+            raise ValueError(f"{root}: to learn the labels of the browser app, name {project_file(root)}")
+        lack = f"{root}: has no <clip>.npz with a video or folder of frames of its name"
+        hint = f"; {remedy}" if any(root.glob("*_tracks.npz")) else ""
+        raise unknown_format(f"{lack}, and is no project of DeepLabCut or dataset of COCO{hint}")
     max_frames = max(MIN_DENSE_FRAMES, MAX_DENSE_FRAMES // len(clips))
     files = []
     for clip in clips:
         video = StoredVideo(clip.folder, str((root / clip.images).resolve()))
         files.append(named(read_arrays(root / clip.labels, video, max_frames)))
     remarks = dict.fromkeys(file.remark for file in files if file.remark)
-    arrays = {path.relative_to(root).as_posix() for path in root.rglob("*.npz")}
-    if unused := sorted(name for name in arrays - {clip.labels for clip in clips} if "/." not in f"/{name}"):
+    if unused:
         remarks[f"files are left out that have no video of their name ({counted(unused)})"] = None
     return LabelFile("tracks_folder", [label for file in files for label in file.labels], "; ".join(remarks))
 

@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path, PureWindowsPath
 
 from retracker.media.files import folded
-from retracker.media.folders import is_result, is_video, own_pictures_in, pictures_in, videos_below
+from retracker.media.folders import is_result, is_video, own_pictures_in, pictures_in
 from retracker.media.image import TiffPages
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.pairings import folded_parts
@@ -79,7 +79,7 @@ class SearchedFolder:
     @cached_property
     def photographs(self) -> LabelledVideo | None:
         """The folder's images as stills, unless it has none, or has videos."""
-        if self.root is None or not own_pictures_in(self.root) or any(videos_below(self.root)):
+        if self.root is None or not own_pictures_in(self.root) or self.video_files:
             return None
         return LabelledVideo(self.root, in_memory=Stills(self.root))
 

@@ -12,7 +12,7 @@ from retracker.detection.labels.animals import sorted_into_animals, without_frag
 from retracker.detection.labels.merging import Statement, merged
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import existing_file
-from retracker.media.folders import videos_below, videos_in
+from retracker.media.folders import videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
 from retracker.media.labels.formats.project import UPLOADS, project_file
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -45,7 +45,7 @@ def scheme_of(config: deeplabcut.Configuration) -> Scheme:
 
 def contents_of(source: Path) -> Source:
     if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
-        return Source(list(islice(recordings_below(source), MAX_VIDEOS + 1)), {}, Scheme(), {}, [])
+        return Source(recordings_below(source), {}, Scheme(), {}, [])
     config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
     has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
     file = read_label_file(source, LabelledVideo(None)) if has_labels else None
@@ -67,7 +67,7 @@ def contents_of(source: Path) -> Source:
     videos = list(dict.fromkeys(filter(None, found.values())))
     videos += islice(_further_videos(source, videos), MAX_VIDEOS + 1)
     videos = videos or videos_in(source if source.is_dir() else source.parent)
-    uploads = videos_below(project_file(source).parent / UPLOADS)
+    uploads = recordings_below(project_file(source).parent / UPLOADS)
     places = {video.resolve() for video in videos}
     videos += [video for video in uploads if video.resolve() not in places]
     description = ", ".join(filter(None, [f"labels of {file.program}", file.remark])) if file else ""
@@ -123,7 +123,7 @@ def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
     folder = project / VIDEOS
     places = {video.resolve() for video in named}
     copies = {folder / video.stem for video in named}
-    for video in videos_below(folder):
+    for video in recordings_below(folder):
         is_named = video.resolve() in places or video.with_suffix("") in copies
         if not (is_named or deeplabcut.DRAWN.fullmatch(video.stem)):
             yield video
