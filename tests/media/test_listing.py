@@ -166,7 +166,7 @@ def test_what_may_be_a_video_and_is_left_out_is_named(tmp_path, files, videos, r
 
 def test_a_pattern_names_folders_of_frames_and_stills_need_no_numbers(tmp_path):
     touch(tmp_path, "cat.png dog.txt boat/1.jpg boat/2.jpg kite/1.jpg kite/2.jpg")
-    assert [Path(video.where).name for video in videos_named([f"{tmp_path}/*t*"])][::2] == ["boat", "kite"]
+    assert [Path(video.where).name for video in videos_named([f"{tmp_path}/????"])] == ["boat", "kite"]
     assert [video.where for video in videos_named([str(tmp_path)], stills=True)] == [str(tmp_path)]
 
 
