@@ -378,7 +378,8 @@ def pillow_pixels(image: Image.Image) -> np.ndarray:
     if image.mode in DEEP_GREY:
         return np.asarray(image)
     grey = "L" if image.mode in ("1", "L") else "RGB"
-    return np.asarray(image.convert("RGBA" if image.has_transparency_data else grey))
+    mode = "RGBA" if image.has_transparency_data else grey
+    return np.asarray(image if image.mode == mode else image.convert(mode))
 
 
 def write_image(path: str | Path, image: UInt8[Tensor, "3 H W"]) -> None:

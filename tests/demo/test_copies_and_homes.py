@@ -216,7 +216,7 @@ def test_the_apps_own_copies_are_no_videos_of_a_folder_above(start, video, detec
         assert work(app) == [("uploads/a.mp4", 1)]
 
 
-def test_videos_that_the_app_cannot_play_are_named(start, video, tmp_path, caplog):
+def test_videos_that_the_app_cannot_play_are_named(start, video, tmp_path, capsys):
     study = copies(video, tmp_path / "study", "a.mp4")
     (study / "rgb").mkdir()
     for name in ("rgb/1.png", "rgb/2.png"):

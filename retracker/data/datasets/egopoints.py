@@ -21,6 +21,8 @@ MASKS = ("valids", "visibs", "vis_valids", "out_of_view", "occluded")
 class EgoPoints(FrameFolders):
     """Every recording below ``root``. Raises ValueError if there is none."""
 
+    is_published = True
+
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
         clips = find_clips(storage, "", beside("rgbs", "annot.npz"), "<seq>/rgbs beside <seq>/annot.npz")

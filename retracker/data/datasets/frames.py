@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Shaped
+from jaxtyping import Bool, Shaped, UInt8
+from torch import Tensor
 
 from retracker.data.recordings import Recordings, labelled_clip
 from retracker.data.storage import Storage
@@ -52,6 +53,8 @@ class FrameFolders(Recordings, ABC):
     Reading raises ValueError if labels and frames differ in number, or arrays in shape.
     """
 
+    is_published = False  # if so, its frames are known to be upright and of 8 bits
+
     def __init__(self, name: str, storage: Storage, clips: list[Clip]) -> None:
         self.name, self.storage, self.clips = name, storage, clips
 
@@ -71,14 +74,20 @@ class FrameFolders(Recordings, ABC):
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
         wanted, clip = list(frames), self.clips[index]
-        _, stored = self.unread(index)
+        images, stored = self.unread(index)
         masks = vars(self.meaning({name: mask[wanted] for name, mask in stored.masks.items()}))
         return labelled_clip(
-            load_video(self.storage, clip.images, lambda source: source.read(wanted)),
+            self._video(clip, images, wanted),
             torch.from_numpy(stored.tracks[wanted].astype(np.float32)),
             **{name: torch.from_numpy(mask) for name, mask in masks.items() if mask is not None},
             name=f"{self.name}/{clip.folder}",
         )
+
+    def _video(self, clip: Clip, images: list[str], frames: list[int]) -> UInt8[Tensor, "T 3 H W"]:
+        """Published images are decoded as their benchmarks do it, which is also twice as fast for JPEG."""
+        if images and self.is_published:
+            return self.storage.video([images[t] for t in frames])
+        return load_video(self.storage, clip.images, lambda source: source.read(frames))
 
     def unread(self, index: int) -> tuple[list[str], Stored]:
         """The paths of a recording's frames (none of a video file), and its labels as they are stored."""

@@ -34,6 +34,8 @@ class Kubric(FrameFolders):
     not say which to take.
     """
 
+    is_published = True
+
     def __init__(self, root: str, split: str | None, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
         divided = sorted(set(storage.names()) & set(SPLITS))
@@ -88,6 +90,8 @@ class KEpic(FrameFolders):
     Its archive holds the folders k_epic and ego_points, and may have been unpacked into ``root``.
     Coordinates are taken as raster pixels, like those of all sets that Kubric renders; this is not verified.
     """
+
+    is_published = True
 
     def __init__(self, root: str, split: str, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)

@@ -27,6 +27,8 @@ class PointOdyssey(FrameFolders):
     inflated in the folder of ``cache``, apart from its own limit, so that frames do not evict them.
     """
 
+    is_published = True
+
     def __init__(
         self, root: str, split: str, cache: DiskCache | None = None, inflated_gb: float | int = 120
     ) -> None:
