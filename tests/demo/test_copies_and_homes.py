@@ -216,16 +216,6 @@ def test_the_apps_own_copies_are_no_videos_of_a_folder_above(start, video, detec
         assert work(app) == [("uploads/a.mp4", 1)]
 
 
-def test_videos_that_the_app_cannot_play_are_named(start, video, tmp_path, capsys):
-    study = copies(video, tmp_path / "study", "a.mp4")
-    (study / "rgb").mkdir()
-    for name in ("rgb/1.png", "rgb/2.png"):
-        (study / name).touch()
-    with start(study) as app:
-        assert list(dict(work(app))) == ["a.mp4"]
-    assert "left out frame folders, image stacks and DICOM (rgb)" in caplog.text
-
-
 def test_the_videos_of_an_opened_project_keep_their_folders(start, video, tmp_path):
     names = "ctrl/m1.mp4", "drug 1.5/m1.mp4"
     project = tmp_path / "elsewhere/x.retracker"

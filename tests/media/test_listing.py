@@ -18,6 +18,7 @@ from retracker.data.datasets.videos import UnlabelledVideos
 from retracker.data.inspection import Inspection
 from retracker.data.storage import Storage
 from retracker.data.stored_videos import find_pictures, read_picture, read_video_frame
+from retracker.demo.folders import _playable
 from retracker.labelling.labeller import folder_name
 from retracker.labelling.workspace import films_in
 from retracker.media.listing import find_videos, videos_below
@@ -168,6 +169,12 @@ def test_a_pattern_names_folders_of_frames_and_stills_need_no_numbers(tmp_path):
     touch(tmp_path, "cat.png dog.txt boat/1.jpg boat/2.jpg kite/1.jpg kite/2.jpg")
     assert [Path(video.where).name for video in videos_named([f"{tmp_path}/????"])] == ["boat", "kite"]
     assert [video.where for video in videos_named([str(tmp_path)], stills=True)] == [str(tmp_path)]
+
+
+def test_the_app_names_the_videos_that_it_cannot_play(tmp_path):
+    touch(tmp_path, "a.mp4 rgb/1.png rgb/2.png")
+    videos, [remark] = _playable(tmp_path, contents_of(tmp_path))
+    assert videos == [tmp_path / "a.mp4"] and "(rgb)" in remark
 
 
 def test_a_damaged_file_stays_among_its_neighbours(tmp_path):
