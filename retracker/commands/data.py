@@ -30,7 +30,7 @@ from retracker.data.recordings import Pairs, Recordings
 from retracker.host import FAILURE
 from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
-from retracker.media.video import write_video
+from retracker.media.video import DRAWN, write_video
 from retracker.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.types import VideoSample
 from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
@@ -168,7 +168,7 @@ def write_sample(arguments: argparse.Namespace) -> None:
     check_folder("--out", out.parent)
     if out.suffix.lower() == ".mp4":
         zoom = max(1, ceil(READABLE_PX / clip.video.shape[-2]))
-        write_video(out, draw_clip(clip, MAX_POINTS, zoom), PAIR_FPS if is_pair(clip) else FPS)
+        write_video(out, draw_clip(clip, MAX_POINTS, zoom), PAIR_FPS if is_pair(clip) else FPS, comment=DRAWN)
     else:
         write_image(out, contact_sheet([clip], f"{arguments.dataset}: number {index}"))
     share = clip.visible.float().mean().item()

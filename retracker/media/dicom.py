@@ -179,9 +179,9 @@ def _mixture(frames: list[Tags]) -> str:
         if (count := len({str(frame[key]) for frame in frames if key in frame})) > 1:
             return f"{count} {meaning}"
     places = [[np.ravel(frame[key]) for frame in frames if key in frame] for key in PLACES]
-    places += [np.reshape(frames[0][key], (-1, 1)) for key in PLACES_OF_ALL if key in frames[0]]
+    places += [list(np.reshape(frames[0][key], (-1, 1))) for key in PLACES_OF_ALL if key in frames[0]]
     for values in places:
-        if len(values) and np.ptp(values, axis=0).max() > SAME_PLACE:
+        if values and np.ptp(values, axis=0).max() > SAME_PLACE:
             return f"{len(np.unique(np.round(np.divide(values, SAME_PLACE)), axis=0))} slices"
     return ""
 

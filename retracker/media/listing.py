@@ -111,8 +111,11 @@ def videos_of(folder: str | Path) -> list[Path]:
     return videos[:1]
 
 
-def walk(tree: Tree) -> Iterator[Folder]:
-    """Yield the root and the folders below it, without hidden ones and those of our own copies."""
+def walk(tree: Tree, *, with_clips: bool = False) -> Iterator[Folder]:
+    """Yield the root and the folders below it, without hidden ones and those of our own copies.
+
+    The clips that self-training has cut out of videos are such copies, unless ``with_clips``.
+    """
     waiting, visited = [""], set()
     while waiting:
         path = waiting.pop()
@@ -126,6 +129,8 @@ def walk(tree: Tree) -> Iterator[Folder]:
             if not path:
                 raise
             warnings.warn(f"{tree.where(path)}: left out, for lack of permission to list it", stacklevel=1)
+            continue
+        if path and folder.has_clips and not with_clips:
             continue
         yield folder
         waiting += [folder.path_of(name) for name in folder.subfolders[::-1] if not folder.has_copies(name)]
@@ -148,6 +153,11 @@ class Folder:
         if subfolder == UPLOADS and self.path:  # they are videos only of the app's own study
             return PROJECT in self.files or fnmatch(self.path.rpartition("/")[2], HOMES)
         return any(fnmatch(subfolder, pattern) for pattern in EXTRACTS)
+
+    @property
+    def has_clips(self) -> bool:
+        """Whether ``self-train label`` has written it."""
+        return "settings.json" in self.files and {"films", "train"} <= set(self.subfolders)
 
     @property
     def is_video(self) -> bool:

@@ -139,6 +139,7 @@ def touch(root, names):
         ("e/cam.mp4 cam_tracks.mp4 cam_tracks.npz own_tracks.mp4", "own_tracks.mp4 e/cam.mp4"),
         ("c_tracks_colmap/images/1.jpg c_tracks_colmap/images/2.jpg", ""),
         ("labeled-data/c/img1.png labeled-data/c/img7.png .cache/a.mp4", ""),
+        ("out/settings.json out/films/a.json out/train/a/000000.mp4", ""),
         ("s/labels.retracker s/uploads/a.mp4 t/uploads/a.mp4", "t/uploads/a.mp4"),
     ],
 )

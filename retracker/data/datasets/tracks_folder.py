@@ -118,7 +118,7 @@ def find_labelled(tree: Tree) -> tuple[list[Clip], list[str]]:
     """The videos that have labels beside them, and the paths of the labels that have no video."""
     clips, strays = [], []
     videos: set[str] = set()
-    for folder in walk(tree):
+    for folder in walk(tree, with_clips=True):
         stems = [name.removesuffix(LABELS) for name in folder.files if name.endswith(LABELS)]
         if not stems:
             continue
