@@ -14,11 +14,11 @@ def rendered_once():
     """A clip is a function of its seed and settings, as tests/data shows, and takes a tenth of a step."""
     render = synthetic.render_one
 
-    def copy_of(seed, settings):
+    def copy_of(seed, settings, *renderer):
         if settings.num_frames * settings.height * settings.width > MOST_PIXELS:
-            return render(seed, settings)
+            return render(seed, settings, *renderer)
         if (seed, settings) not in CLIPS:
-            CLIPS[seed, settings] = render(seed, settings)
+            CLIPS[seed, settings] = render(seed, settings, *renderer)
         return CLIPS[seed, settings].map(torch.clone)
 
     with pytest.MonkeyPatch.context() as patch:
