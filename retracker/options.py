@@ -45,14 +45,17 @@ class OneLineParser(argparse.ArgumentParser):
         raise SystemExit(MISTAKE)
 
 
-class LastCounts(argparse.Action):
-    """Stores a value, and says so if that replaces another: people repeat such options to add values."""
+class OnlyOnce(argparse.Action):
+    """Stores a value, and refuses another: people repeat an option to add values."""
+
+    given: Any = None
 
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: Any = None
     ) -> None:
-        if (earlier := getattr(namespace, self.dest)) not in (None, values):
-            sys.stderr.write(f"{parser.prog}: only the last {option} counts, so {earlier} is left out\n")
+        if self.given not in (None, values):
+            parser.error(f"{option} is given twice, as {self.given} and as {values}; give it once")
+        self.given = values
         setattr(namespace, self.dest, values)
 
 

@@ -8,7 +8,7 @@ import hashlib
 import math
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -19,7 +19,7 @@ from torch import Tensor
 from retracker.benchmarks.corrections import from_several_clicks, regular_keyframes
 from retracker.benchmarks.protocol import Column, Scores, Tracked, Tracker, find_files, points_interact
 from retracker.benchmarks.reviewer import GOAL, Reviewer
-from retracker.benchmarks.tracking import checked_answer
+from retracker.benchmarks.tracking import AJ, DELTA, OA, checked_answer
 from retracker.benchmarks.watched import (
     RIGHT,
     RULES,
@@ -30,10 +30,11 @@ from retracker.benchmarks.watched import (
     WatchedBenchmark,
     track_keyframes,
 )
-from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.data.datasets.tracks_folder import DENSE, TracksFolder
 from retracker.data.storage import Storage, npz_names
 from retracker.media.sources import Window, open_frames
 from retracker.metrics.labelled import outcomes
+from retracker.metrics.tracks import after_query, is_known, scores_where_known
 from retracker.types import Queries, VideoSample
 
 DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``confidence``
@@ -41,6 +42,7 @@ WRONG_LISTED = Column("wrong listed", "wrong_listed")
 RIGHT_LISTED = Column("right listed", "right_listed", better="lower")
 BY_LIST = Column("by the list", "corrections_by_list", percent=False, better="lower")
 EVENLY = Column("evenly", "corrections_evenly", percent=False, better="lower")
+TAPVID = tuple(replace(column, optional=True) for column in (AJ, DELTA, OA))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +58,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
     """Raises FileNotFoundError or ValueError if ``root`` is no local folder with labelled videos."""
 
     lists_items = True
+    columns: Sequence[Column] = (*WatchedBenchmark.columns, *TAPVID)
 
     def __init__(  # noqa: PLR0913 -- the keys of its yaml
         self,
@@ -193,6 +196,8 @@ class TracksFolderBenchmark(WatchedBenchmark):
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         scores = super().score(item, answer)
+        if not self.has_keyframes:
+            return {**scores, **tapvid_if_dense(item, answer)}
         if not isinstance(answer, Reviewed):
             return scores
         assert isinstance(item, LabelledVideo)
@@ -219,6 +224,13 @@ class TracksFolderBenchmark(WatchedBenchmark):
         ]
         versions = [(path.name, path.stat().st_size, path.stat().st_mtime_ns) for path in paths]
         return hashlib.sha256(repr(versions).encode()).hexdigest()[:16]
+
+
+def tapvid_if_dense(item: VideoSample, answer: Tracked) -> Scores:
+    """AJ, delta_avg and OA of the labelled positions; NaN if those are too few to stand for the video."""
+    is_dense = is_known(item)[after_query(item)].double().mean() >= DENSE
+    scores = scores_where_known(answer, item) if is_dense else {}
+    return {column.metric: scores.get(column.heading, math.nan) for column in TAPVID}
 
 
 def checked_tolerance(value: object, where: str) -> float:

@@ -18,7 +18,7 @@ from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.measuring import axes_of, explain_x_axis, given_options, measured, scale_of
 from retracker.study.project.saved_study import study_at, update_result
-from retracker.study.results.output_names import note_inputs, unused_stem
+from retracker.study.results.output_names import located, note_inputs, unused_stem
 from retracker.study.setup.setup_files import read_setup
 from retracker.study.setup.setups import Setup, overridden
 from retracker.study.table.study_table import summarise
@@ -116,7 +116,7 @@ def _measure_file(args: Namespace) -> None:
 def _prepare_study_file(path: Path) -> None:
     """Give a study's result its latest edits. One that cannot get them is still measured."""
     try:
-        if study := study_at(path.parent):
+        if study := study_at(located(path)[0]):
             say(f"one file is measured without the app's setup; to use that, measure {study.project.parent}")
         update_result(path)
     except ValueError as error:

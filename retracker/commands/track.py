@@ -22,7 +22,9 @@ from retracker.study.batch.jobs import PROGRAM
 from retracker.study.batch.many_videos import Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
+from retracker.study.batch.own_points import own_points
 from retracker.study.results.inputs import Video, is_live, videos_named
+from retracker.study.results.output_names import tree_root
 from retracker.tracking.checks import check_probability, check_tracker
 
 
@@ -41,9 +43,7 @@ def run(arguments: Namespace) -> int:
         scans = {video: partial(print_scenes, video, window, args.fps) for video in videos[part]}
         return exit_code([shell.attempt(PROGRAM, scan, title_of(video)) for video, scan in scans.items()])
 
-    corrected = corrected_videos(args.keyframes, videos)  # of all parts, so that they agree
-    names = studies.result_names(args, [video.where for video in videos])  # also of all parts
-    batch = Batch(args, videos[part], names[part], frozenset(map(folded, names)), corrected)
+    batch = planned_batch(args, videos, part)
     with shell.interruptible() as stop:
         outcomes = batch.track_all(stop)
         codes = [outcome.code for outcome in outcomes.values()]
@@ -58,6 +58,18 @@ def run(arguments: Namespace) -> int:
     if 0 in codes:
         print_missing_stages(check_tracker(batch.model), args.ckpt)
     return exit_code(codes)
+
+
+def planned_batch(args: TrackOptions, videos: list[Video], part: slice) -> Batch:
+    """Pair all videos with their points and results, so that the parts agree, and keep those of one part."""
+    corrected = corrected_videos(args.keyframes, videos)
+    places = [video.where for video in videos]
+    root = tree_root(args.video, places)
+    points, remark = own_points(args, videos, root)
+    if remark:
+        say(remark)
+    names = studies.result_names(args, places, root)
+    return Batch(args, videos[part], names[part], frozenset(map(folded, names)), corrected, points)
 
 
 def exit_code(codes: Sequence[int]) -> int:
@@ -81,6 +93,7 @@ def check_arguments(args: TrackOptions) -> None:
         (args.fps and is_camera, "--fps: is for recordings; a camera's frames are timed as they arrive"),
         (args.check and is_camera, "--check: is for recordings, which can be read again"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
+        (args.mask_points is not None and args.mask is None, "--mask-points: is for --mask"),
         (
             args.min_confidence is not None
             and not any(TRACK_FORMATS[kind].only_confident for kind in formats),

@@ -21,6 +21,7 @@ from retracker.study.batch.many_videos import Batch
 from retracker.study.batch.one_video import Outcome
 from retracker.study.batch.options import TrackOptions
 from retracker.study.project.listing import KeyframeRows
+from retracker.study.project.saved_study import study_root
 from retracker.study.results.following import planned_names
 from retracker.study.results.inputs import Video
 
@@ -134,7 +135,7 @@ def _run(
     if sys.platform != "win32":
         os.nice(NICENESS)
     videos = [Video(str(path)) for path in keyframes]
-    names = planned_names(list(map(str, [*keyframes, *others])), args.out)
+    names = planned_names(list(map(str, [*keyframes, *others])), args.out, study_root(args.out))
     batch = AppBatch(args, videos, names[: len(videos)], frozenset(map(folded, names)), keyframes=keyframes)
     reported_at = monotonic()
 

@@ -15,7 +15,7 @@ from retracker.study.project.clips import ListedVideo
 from retracker.study.project.pairing import paired
 from retracker.study.project.project_file import DETECTOR, Project
 from retracker.study.project.reviewed import restore_record
-from retracker.study.project.saved_study import copies_of, name_at, name_in, results_folder
+from retracker.study.project.saved_study import copies_of, name_at, name_in, results_folder, study_root
 from retracker.study.project.session import Session
 from retracker.study.project.sources import MAX_VIDEOS, contents_of
 from retracker.study.project.store import rename_points
@@ -85,7 +85,8 @@ def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
 
 def _find_results(workspace: Workspace) -> None:
     videos = [one.video.path for one in workspace.sessions]
-    for remark in follow_videos(workspace.results.folder, videos):
+    out = workspace.results.folder
+    for remark in follow_videos(out, videos, study_root(out)):
         log.warning("%s", remark)
     workspace.results.find_videos(videos)
 

@@ -46,6 +46,12 @@ class NumberTable:
     lines: Int64[np.ndarray, " L"]  # of the file, from 1
     names: tuple[str, ...]  # of all its columns, in lower case
 
+    def part(self, rows: list[int]) -> NumberTable:
+        """The table of some of its rows."""
+        columns = {name: values[rows] for name, values in self.columns.items()}
+        texts = {name: [cells[row] for row in rows] for name, cells in self.texts.items()}
+        return replace(self, columns=columns, texts=texts, lines=self.lines[rows])
+
 
 def open_text(
     path: str | Path, what: str = "text file", *, newline: str | None = None, code_page: str | None = None

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.geometry import coords
@@ -20,22 +20,28 @@ LAST_FRAME = 2**31 - 1  # no video is this long, and larger numbers may overflow
 
 
 class Layout(ABC):
-    """A pattern of query points in one ``frame``, whose positions depend on the size of the video."""
+    """A pattern of query points in a ``frame`` or in several, whose positions depend on the video's size."""
 
-    frame: int
+    frame: int | Sequence[int]
+
+    @property
+    def frames(self) -> list[int]:
+        """The frames in which the points are queried."""
+        return np.atleast_1d(self.frame).tolist()
 
     @abstractmethod
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         """The positions (x, y) of the points in a frame of this size, in row-major order."""
 
     def count(self, size: Size) -> int:
-        """The number of points in a frame of ``size`` (height, width)."""
-        return len(self.points(*size))
+        """The number of queries, for a video whose frames have ``size`` (height, width)."""
+        return len(self.points(*size)) * len(self.frames)
 
     def queries(self, size: Size) -> Float[Tensor, "N 3"]:
-        """The points as queries (t, x, y), for a video whose frames have ``size`` (height, width)."""
+        """The queries (t, x, y), frame by frame, for a video whose frames have ``size`` (height, width)."""
         points = self.points(*size).double()
-        return torch.cat([torch.full_like(points[:, :1], self.frame), points], dim=-1)
+        frames = points.new_tensor(self.frames)
+        return torch.column_stack([frames.repeat_interleave(len(points)), points.repeat(len(frames), 1)])
 
 
 @dataclass(frozen=True)
@@ -44,17 +50,17 @@ class Grid(Layout):
 
     Attributes:
         side: Number of points per side.
-        frame: The frame in which the points are queried.
+        frame: The frame in which the points are queried, or several, each of which gets all points.
     """
 
     side: int
-    frame: int = 0
+    frame: int | Sequence[int] = 0
 
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         return grid_points(height, width, self.side)
 
     def count(self, size: Size) -> int:  # noqa: ARG002 -- the same at any size
-        return max(0, self.side) ** 2
+        return max(0, self.side) ** 2 * len(self.frames)
 
 
 @dataclass(frozen=True)
@@ -65,11 +71,11 @@ class Dense(Layout):
 
     Attributes:
         spacing: Distance between neighbouring points in pixels.
-        frame: The frame in which the points are queried.
+        frame: The frame in which the points are queried, or several, each of which gets all points.
     """
 
     spacing: int = 1
-    frame: int = 0
+    frame: int | Sequence[int] = 0
 
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         if self.spacing < 1:
@@ -82,26 +88,53 @@ class Dense(Layout):
 
 @dataclass(frozen=True)
 class Mask(Layout):
-    """Queries inside a region: the points of ``Dense(spacing)`` at which a mask is not zero.
+    """Queries inside a region: the points of ``Dense(spacing)`` at which a mask is not zero, or so many.
 
     Attributes:
         mask: An array or tensor with the size of the video's frames, (H, W).
         spacing: Distance between neighbouring points in pixels.
-        frame: The frame that the mask belongs to, and in which the points are queried.
+        frame: The frame that the mask belongs to, and in which the points are queried, or several.
+        num_points: If given, exactly so many points are spread evenly over the mask, whatever the spacing.
     """
 
     mask: Bool[Tensor, "H W"] | Bool[np.ndarray, "H W"]
     spacing: int = 8
-    frame: int = 0
+    frame: int | Sequence[int] = 0
+    num_points: int | None = None
 
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         mask = checked_mask(self.mask, (height, width))
+        if self.num_points is not None:
+            return spread_over(mask, self.num_points)
         points = Dense(self.spacing).points(height, width)
         column, row = points.long().unbind(-1)
         points = points[mask[row, column]]
         if not len(points):
             raise ValueError(f"the mask holds none of the points that lie {self.spacing} px apart")
         return points
+
+
+def spread_over(mask: Bool[Tensor, "H W"], count: int) -> Float[Tensor, "N 2"]:
+    """The middle pixels of ``count`` equally large parts of a mask, in row-major order.
+
+    Farthest point sampling would begin with the outline, where points slip onto the background.
+    """
+    pixels = np.argwhere(mask.cpu().numpy())
+    if not 1 <= count <= len(pixels):
+        raise ValueError(
+            f"expected from 1 point to one for each of the mask's {len(pixels)} pixels, got {count}"
+        )
+    return torch.tensor(sorted(_middles(pixels, count))).flip(-1) + 0.5
+
+
+def _middles(pixels: Int[np.ndarray, "P 2"], count: int) -> list[list[int]]:
+    """Cut a region across its longer side, until there is a part for each point."""
+    if count == 1:
+        return [pixels[np.square(pixels - pixels.mean(0)).sum(1).argmin()].tolist()]
+    pixels = pixels[pixels[:, np.ptp(pixels, axis=0).argmax()].argsort(stable=True)]
+    half = count // 2
+    cut = len(pixels) * half // count
+    return _middles(pixels[:cut], half) + _middles(pixels[cut:], count - half)
 
 
 def checked_mask(values: Any, size: Size) -> Bool[Tensor, "H W"]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.options import LastCounts, OneLineParser, add_device, frame_rate, positive
+from retracker.options import OneLineParser, OnlyOnce, add_device, frame_rate, positive
 from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
@@ -83,17 +83,22 @@ def _add_queries(parser: OneLineParser) -> None:
     points = parser.add_mutually_exclusive_group().add_argument
     queries = "a learnt detector; .csv of rows t,x,y; .npz of tracks; a .retracker; labels or a project"
     programs = "DeepLabCut, SLEAP, napari, Fiji or Tracker"
-    points("--queries", type=Path, action=LastCounts, metavar="PATH", help=f"{queries} of {programs}")
+    for_each = "for many videos, a folder with a file for each, or a table with a column video"
+    points("--queries", type=Path, metavar="PATH", help=f"{queries} of {programs}; {for_each}")
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX pixels apart; 1: every pixel")
     cover = "keep about N visible points all over the video, or over --mask: new ones replace the lost"
     points("--cover", type=positive, metavar="N", help=cover)
     mask = "points where an image of the frame's size is neither black nor transparent"
-    add("--mask", type=Path, metavar="IMAGE", help=mask)
-    add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
+    add("--mask", type=Path, metavar="PATH", help=f"{mask}; for many videos, a folder with one for each")
+    on_mask = parser.add_mutually_exclusive_group().add_argument
+    on_mask(
+        "--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})"
+    )
+    on_mask("--mask-points", type=positive, metavar="N", help="exactly N points, spread evenly over a mask")
     keyframes = "named queries or labels that win over a detector"
-    add("--keyframes", type=Path, action=LastCounts, metavar="PATH", help=keyframes)
+    add("--keyframes", type=Path, metavar="PATH", help=keyframes)
     add("--animals", type=positive, metavar="N", help="a detector finds up to N (default: as labelled)")
     add(
         "--every-frame",
@@ -112,6 +117,17 @@ def _part(text: str) -> tuple[int, int]:
     return int(number), int(count)
 
 
+def _frames(text: str) -> int | tuple[int, ...]:
+    """A single frame stays a number, by which its earlier results are known."""
+    try:
+        frames = tuple(sorted({int(word) for word in text.split(",")}))
+    except ValueError:
+        raise argparse.ArgumentTypeError(
+            f"expected a frame, or several as in 0,30,60, got {text!r}"
+        ) from None
+    return frames if len(frames) > 1 else frames[0]
+
+
 def _add_jobs(parser: OneLineParser) -> None:
     add = parser.add_argument
     jobs = "processes that share the videos (default: one for each GPU, or as the cores and memory allow)"
@@ -121,12 +137,14 @@ def _add_jobs(parser: OneLineParser) -> None:
 
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker track", usage="%(prog)s VIDEO ... [options]", description=TRACK)
+    parser.register("action", None, OnlyOnce)
     add = parser.add_argument
     videos = "a video, a folder or pattern of frames or videos, a camera's number, a URL"
     add("video", nargs="+", help=f"{videos}; sample: a packaged clip")
     _add_queries(parser)
     add_measuring(parser)
-    add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
+    starts = "the frame in which a grid or a mask begins, or several (default: the first)"
+    add("--grid-frame", type=_frames, metavar="T,...", help=starts)
 
     add("--backward", action="store_true", help="also track backward from each query")
     add("--check", action="store_true", help="track back, and lower the confidence of what does not return")

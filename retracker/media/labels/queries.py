@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import lru_cache
 from math import isnan
 from pathlib import Path
 from typing import NamedTuple
@@ -31,6 +32,7 @@ from retracker.media.labels.table_checks import (
     other_order,
     other_video,
     stated_video,
+    video_column,
 )
 from retracker.media.labels.video_columns import VIDEO
 from retracker.media.text_tables import FRAME, NoTable, NumberTable, open_sheet, read_number_table
@@ -85,15 +87,17 @@ def read_plain_queries(
     columns: tuple[str, ...] = COLUMNS,
     video: LabelledVideo | None = None,
     *,
+    rows_of: Sequence[str] = (),
     is_strict: bool = False,
 ) -> Labels:
     """All rows of a table with these columns, or of the array ``queries`` of an .npz; it has no records.
 
+    Of a table of several videos, only the ``rows_of`` some of its ``videos_of_table`` are read.
     Raises ValueError naming the line or query that is wrong; if ``is_strict``, also for another video's rows.
     """
     if is_npz(path):
         return _arrays(path, columns)
-    table = _table(path, columns)
+    table = _table(path, columns, rows_of)
     names, individuals = table.names, table.individuals
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
@@ -109,6 +113,29 @@ def read_plain_queries(
         individuals=tuple(individuals) or None,
         parts=parts,
     )
+
+
+def videos_of_table(path: Path) -> list[str]:
+    """List what the rows of a table of queries call their videos. Raises ValueError for a wrong row."""
+    return list(_by_video(path, _version_of(path))[1])
+
+
+@lru_cache(maxsize=1)  # a batch asks for each video
+def _by_video(path: Path, _version: tuple) -> tuple[NumberTable, dict[str, list[int]]]:
+    """Read a table, and the rows of each video that it names. If it names only one, all rows are of that."""
+    table = _cells(path, COLUMNS)
+    rows: dict[str, list[int]] = {}
+    for row, cell in enumerate(video_column(table)):
+        rows.setdefault(cell, []).append(row)
+    nameless = rows.pop("", [])
+    if nameless and len(rows) > 1:
+        raise ValueError(f"{path}, line {table.lines[nameless[0]]}: names no video, as other rows do")
+    return table, {cell: own + nameless for cell, own in rows.items()}
+
+
+def _version_of(path: Path) -> tuple:
+    state = path.stat()
+    return path.resolve(), state.st_size, state.st_mtime_ns
 
 
 def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
@@ -155,16 +182,27 @@ def _remarks(path: Path, table: _Table, video: LabelledVideo, *, is_strict: bool
     return "; ".join(filter(None, [table.remark, on_video, on_image or numbering]))
 
 
-def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:
-    """Read a table with these columns. Raises ValueError naming the line that is wrong."""
-    names = ",".join(columns)
+def _cells(path: str | Path, columns: tuple[str, ...]) -> NumberTable:
     try:
         table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO, *IMAGES])
     except NoTable as error:
         raise unknown_format(str(error)) from error
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
-    stated = stated_video(path, table)
+    return table
+
+
+def _table(
+    path: str | Path, columns: tuple[str, ...], rows_of: Sequence[str] = (), *, allows_hidden: bool = False
+) -> _Table:
+    """Read a table with these columns. Raises ValueError naming the line that is wrong."""
+    names = ",".join(columns)
+    if rows_of:
+        whole, by_video = _by_video(Path(path), _version_of(Path(path)))
+        table, stated = whole.part(sorted(row for cell in rows_of for row in by_video.get(cell, ()))), ""
+    else:
+        table = _cells(path, columns)
+        stated = stated_video(path, table)
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")

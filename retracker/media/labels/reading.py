@@ -79,6 +79,18 @@ def read_queries(
     return labels or read_plain_queries(path, video=labelled, is_strict=is_strict)
 
 
+def is_of_a_program(path: Path) -> bool:
+    """Tell whether a file or a folder holds a program's labels. Raises ValueError if they are damaged."""
+    return _read_usable(path, LabelledVideo(None), WHOLE, None) is not None
+
+
+def is_plain_table(path: Path) -> bool:
+    """Tell whether a file is a table of queries. A program's labels may be readable only with their video."""
+    with suppress(ValueError):
+        return path.is_file() and not is_npz(path) and not is_of_a_program(path)
+    return False
+
+
 def find_labels(
     path: str | PathLike,
     video: str | PathLike | None = None,

@@ -17,12 +17,18 @@ from retracker.media.text_tables import NumberTable
 IMAGES = ("image", "image_name", "image_path", *FILES)  # the columns that may name each row's image
 
 
+def video_column(table: NumberTable) -> list[str]:
+    """Find what each row calls its video, if anything; empty if no column names videos."""
+    columns = [table.texts.get(VIDEO, [])]
+    for cells in filter(None, map(table.texts.get, FILES)):
+        videos = {cell for cell in set(cells) if is_video(Path(cell))}
+        columns.append([cell if cell in videos else "" for cell in cells])
+    return next(filter(any, columns), [])
+
+
 def stated_video(path: str | Path, table: NumberTable) -> str:
     """Find the video that a table's rows name; empty if none. Raises ValueError if they name several."""
-    columns = [table.texts.get(VIDEO, [])]
-    for name in FILES:
-        columns.append([cell for cell in dict.fromkeys(table.texts.get(name, ())) if is_video(Path(cell))])
-    videos = dict.fromkeys(filter(None, next(filter(any, columns), [])))
+    videos = dict.fromkeys(filter(None, video_column(table)))
     if len(videos) > 1:
         remedy = "save a table for each, under the name of its video"
         raise ValueError(f"{path}: has rows of several videos ({listed(videos)}); {remedy}")

@@ -9,11 +9,21 @@ from retracker.results import SparseResult
 from retracker.shell import Stop
 from retracker.study.batch import measuring, points
 from retracker.study.batch.options import TrackOptions
+from retracker.study.batch.own_points import mask_of_frame
 from retracker.tracking.cover import Cover
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
 
-NOT_FOR_COVER = ("spacing", "grid_frame", "names", "min_distance", "backward", "check", "points_per_chunk")
+NOT_FOR_COVER = (
+    "spacing",
+    "mask_points",
+    "grid_frame",
+    "names",
+    "min_distance",
+    "backward",
+    "check",
+    "points_per_chunk",
+)
 
 
 def check_options(args: TrackOptions) -> None:
@@ -26,7 +36,8 @@ def check_options(args: TrackOptions) -> None:
 
 def chosen_cover(args: TrackOptions, count: int, source: FrameSource) -> Cover:
     """Raises ValueError if the mask does not fit the video."""
-    cover = Cover(count, None if args.mask is None else read_mask(args.mask))
+    mask = None if args.mask is None else read_mask(mask_of_frame(args.mask, source.window.start, source))
+    cover = Cover(count, mask)
     cover.region(source.size())
     return cover
 

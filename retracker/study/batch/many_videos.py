@@ -1,7 +1,7 @@
 """Tracking a list of videos, several at once; one that fails does not stop the others."""
 
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -28,6 +28,7 @@ from retracker.study.batch.forecast import Forecast, Workload, draw_trial, stage
 from retracker.study.batch.jobs import PROGRAM
 from retracker.study.batch.one_video import Outcome, chosen_points, chosen_window, track_video
 from retracker.study.batch.options import TrackOptions
+from retracker.study.batch.own_points import OwnPoints
 from retracker.study.batch.requests import identified, request_of
 from retracker.study.results.inputs import Video, is_live
 from retracker.study.results.result_files import (
@@ -47,6 +48,7 @@ class Batch:
     names: list[str]
     taken: frozenset[str]  # those names, folded, with the ones of other parts
     corrected: frozenset[Video] = frozenset()  # those that --keyframes is of
+    own_points: Mapping[Video, OwnPoints] = field(default_factory=dict)  # unless all have the same
     forecast: Forecast | None = None  # of several recordings, once they are being tracked
     demands: dict[int, Demand] = field(default_factory=dict)  # of those that are tracked in batches
     job_devices: list[torch.device] = field(default_factory=list)  # one for each job
@@ -65,7 +67,8 @@ class Batch:
     def args_for(self, video: Video) -> TrackOptions:
         """The arguments for one video. Keyframes of others leave it as it is, with its own corrections."""
         keyframes = self.args.keyframes if video in self.corrected else None
-        return replace(self.args, keyframes=keyframes)
+        own = self.own_points[video]._asdict() if self.own_points else {}
+        return replace(self.args, keyframes=keyframes, **own)
 
     def track_all(self, stop: Stop) -> dict[int, Outcome]:
         """The outcomes of the videos that were begun, by their numbers."""

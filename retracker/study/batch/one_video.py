@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
@@ -34,6 +35,7 @@ from retracker.study.batch import (
 )
 from retracker.study.batch.live_source import LiveSource
 from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING, TrackOptions
+from retracker.study.batch.own_points import mask_of_frame
 from retracker.study.batch.points import Names
 from retracker.study.batch.requests import identified, request_of
 from retracker.study.results.inputs import Video, is_live
@@ -305,24 +307,25 @@ def chosen_queries(args: TrackOptions, source: FrameSource) -> tuple[Float[Tenso
     """The queries (t, x, y), t counted in the source's window, and the names that their file gives them."""
     window, names = source.window, Names()
     if args.queries is not None:
-        labels = tables.read_for_video(args.queries, source)
+        labels = tables.read_for_video(args.queries, source, args.rows_of)
         queries, names = labels.queries, Names.of(labels)
         if (earlier := points.earlier_keyframes(args.queries)) is not None:
             queries = earlier[:, 1:]
     elif args.points is not None:
         queries = tables.parse_points(args.points)
     else:
-        layout = _layout(args, window)
-        check_room(layout.count(source.size()), source.declared())
-        queries = layout.queries(source.size())
+        frames = np.atleast_1d(window.start if args.grid_frame is None else args.grid_frame).tolist()
+        layouts = [_layout(args, frame, source) for frame in frames]
+        check_room(sum(layout.count(source.size()) for layout in layouts), source.declared())
+        queries = torch.cat([layout.queries(source.size()) for layout in layouts])
     return tables.in_window(queries, window), names
 
 
-def _layout(args: TrackOptions, window: Window) -> Layout:
+def _layout(args: TrackOptions, frame: int, source: FrameSource) -> Layout:
     """The points of one frame that ``--mask``, ``--dense`` or ``--grid`` asks for."""
-    frame = window.start if args.grid_frame is None else args.grid_frame
     if args.mask is not None:
-        return Mask(read_mask(args.mask), DEFAULT_SPACING if args.spacing is None else args.spacing, frame)
+        mask = read_mask(mask_of_frame(args.mask, frame, source))
+        return Mask(mask, DEFAULT_SPACING if args.spacing is None else args.spacing, frame, args.mask_points)
     if args.dense is not None:
         return Dense(args.dense, frame)
     return Grid(DEFAULT_GRID if args.grid is None else args.grid, frame)

@@ -20,13 +20,15 @@ class TrackOptions:
 
     # The points.
     queries: Path | None = None
+    rows_of: tuple[str, ...] = ()  # no option: what the column video of that table calls the present video
     points: str | None = None
     grid: int | None = None
     dense: int | None = None
     cover: int | None = None
     mask: Path | None = None
     spacing: int | None = None
-    grid_frame: int | None = None
+    mask_points: int | None = None
+    grid_frame: int | tuple[int, ...] | None = None
     names: str | None = None
     min_distance: float | None = None
 

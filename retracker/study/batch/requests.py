@@ -30,7 +30,7 @@ from retracker.tracking.snapshot import digest, digest_of_tensors, snapshot_dige
 
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measuring.OPTIONS}
-NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "rows_of", "jobs", "part", "device", "compile"}
 NOT_OF_THE_RUN |= {"dino_every"}  # it is among the model's settings
 
 

@@ -15,7 +15,7 @@ from retracker.shell import say
 from retracker.study.batch import detecting
 from retracker.study.batch.options import TrackOptions
 from retracker.study.project.reviewed import restore_record
-from retracker.study.project.saved_study import SavedStudy, study_at
+from retracker.study.project.saved_study import SavedStudy, study_at, study_root
 from retracker.study.results.following import planned_names
 from retracker.study.results.result_files import Contents, ResultFiles, files_named
 from retracker.study.results.result_folder import Result
@@ -36,10 +36,16 @@ def for_study(args: TrackOptions) -> TrackOptions:
     return replace(args, save=f"npz,{args.save}", keyframes=None if is_own else args.keyframes)
 
 
-def result_names(args: TrackOptions, videos: Sequence[str]) -> list[str]:
+def result_names(args: TrackOptions, videos: Sequence[str], root: Path | None) -> list[str]:
     """Plan the names of some videos' results. None replaces that of a video which the study has elsewhere."""
     study = study_of(args)
-    names = planned_names(videos, args.out, study.videos() if study else (), args.inputs)
+    names = planned_names(
+        videos,
+        args.out,
+        study_root(args.out) if study else root,
+        study.videos() if study else (),
+        args.inputs,
+    )
     for video, name in zip(videos, names, strict=True):
         files = files_named(args.out, name, video)
         if study and "npz" in files.existing() and "npz" not in files.written:

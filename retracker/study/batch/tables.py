@@ -2,6 +2,7 @@
 
 import csv
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
@@ -13,6 +14,7 @@ from retracker.geometry.coords import inside
 from retracker.media.cropping import Uncropped
 from retracker.media.labels import PIXEL_CENTRE, reading
 from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
+from retracker.media.labels.records import LabelledVideo
 from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource, Window
 from retracker.media.text_tables import expected
@@ -52,15 +54,21 @@ def read_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Float[
     return labels.queries[:, -len(columns) :]
 
 
-def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = False) -> Labels:
+def read_for_video(
+    path: str | Path, source: FrameSource, rows_of: Sequence[str] = (), *, keyframes: bool = False
+) -> Labels:
     """The queries that a file or a project has for this video. Says how labels were read.
 
-    Of an earlier result they are the queries, or with ``keyframes`` all that a person gave.
+    Of an earlier result they are the queries, or with ``keyframes`` all that a person gave. ``rows_of`` has
+    what a table of several videos calls this one.
     Raises ValueError if they belong to another video.
     """
     video = next((file for file in source.files if isinstance(file, Uncropped)), source.where)
     where = video, source.window, source.files, source if source.is_stills else None
     labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
+    if rows_of:
+        labelled = LabelledVideo(Path(source.where), tuple(source.files))
+        labels = read_plain_queries(path, video=labelled, rows_of=rows_of)
     labels = labels or reading.read_queries(path, *where, is_strict=keyframes)
     check_size(labels.size, source, path)
     if keyframes and (num_zeros := int((labels.queries[:, 1:].abs() <= PIXEL_CENTRE).all(1).sum())):

@@ -27,7 +27,7 @@ from retracker.study.project.store import Store
 from retracker.study.project.stored_work import UNREADABLE
 from retracker.study.results.contents import KnownVideo
 from retracker.study.results.following import ENDING, moved_results
-from retracker.study.results.output_names import output_names, owner_of
+from retracker.study.results.output_names import folder_in_tree, located, output_names, owner_of
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import Result, ResultFolder, Stamp, stamp_of
 
@@ -37,11 +37,12 @@ NEEDS_VIDEO = "its result file lacks the latest edits, which need the video"
 
 def update_result(path: Path) -> None:
     """Give a study's result any edits that it lacks, and leave other files. Raises ValueError on failure."""
-    name = path.name.removesuffix(ENDING)
-    if name == path.name or (study := study_at(path.parent)) is None:
+    out, folder = located(path)
+    if not path.name.endswith(ENDING) or (study := study_at(out)) is None:
         return
-    video = moved_results(path.parent, study.videos()).get(name) or owner_of(path.parent, name)
-    if video and "npz" in files_named(path.parent, name).written:
+    name = folder + path.name.removesuffix(ENDING)
+    video = moved_results(out, study.videos()).get(name) or owner_of(out, name)
+    if video and "npz" in files_named(out, name).written:
         study.update(Path(video), name)
 
 
@@ -52,6 +53,16 @@ def study_at(out: Path) -> SavedStudy | None:
     if results_folder(project) != out or not project.is_file():
         return None
     return _read(project, (stamp_of(project), project.stat().st_ino))
+
+
+def study_root(out: Path) -> Path | None:
+    """Find the folder whose tree a study's results mirror; None if its videos are those of a project file."""
+    home = Path(os.path.abspath(out)).parent
+    return _videos_folder(home) if out.name == TRACKS else None
+
+
+def _videos_folder(source: Path) -> Path:
+    return source / VIDEOS if (source / CONFIG).is_file() else source
 
 
 def results_folder(project: Path) -> Path:
@@ -67,7 +78,7 @@ def copies_of(project: Path) -> list[Path]:
 
 def name_in(source: Path, video: Path) -> Path:
     """Give a video's path within a study, or only its name if it lies elsewhere."""
-    root = source / VIDEOS if (source / CONFIG).is_file() else source
+    root = _videos_folder(source)
     return video.relative_to(root if video.is_relative_to(root) else video.parent)
 
 
@@ -83,7 +94,9 @@ def result_name(video: Path, results: ResultFolder, videos: Iterable[Path]) -> s
         return result.name
     namesakes = [one for one in videos if one != video and folded(one.stem) == folded(video.stem)]
     owners = {one.name: one.path for one in results.replaced} | results.moved  # no video has such a path
-    return output_names(list(map(str, [video, *namesakes])), results.folder, owners)[0]
+    rivals = list(map(str, [video, *namesakes]))
+    root = study_root(results.folder)
+    return output_names(rivals, results.folder, owners, [folder_in_tree(one, root) for one in rivals])[0]
 
 
 def not_updated(error: Exception) -> str:

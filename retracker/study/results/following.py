@@ -15,10 +15,15 @@ from retracker.study.results.contents import KnownVideo, moved_videos, stated_vi
 from retracker.study.results.output_names import (
     HIDDEN,
     earlier_number,
+    fitting_folders,
+    folder_in_tree,
+    lock_of,
     output_names,
     owner_of,
     possible_names,
     record_of,
+    result_folders,
+    split_name,
     stored_name,
 )
 from retracker.study.results.result_files import ResultFiles, files_named, only_writer
@@ -37,8 +42,14 @@ class Changes(NamedTuple):
 
 def names_of_results(out: Path) -> list[str]:
     """List the results that have an .npz, without the earlier ones that were moved aside."""
-    files = [file for file in out.glob(f"[!.]*{ENDING}") if not is_earlier(file)]
-    return [file.name.removesuffix(ENDING) for file in files]
+    return [name for name in _names_ending(out, "", ENDING) if not is_earlier(out / f"{name}{ENDING}")]
+
+
+def _names_ending(out: Path, within: str, ending: str) -> list[str]:
+    """List the names that have a file with this ending, in each folder of results or ``within`` it."""
+    folders = result_folders(out)
+    files = ((folder, file) for folder in folders for file in (out / folder / within).glob(f"[!.]*{ending}"))
+    return [folder + file.name.removesuffix(ending) for folder, file in files]
 
 
 def is_earlier(file: Path) -> bool:
@@ -56,16 +67,20 @@ def known_video(file: Path) -> KnownVideo:
 
 
 def planned_names(
-    videos: Sequence[str], out: Path, others: Iterable[Path] = (), inputs: Collection[Path] = ()
+    videos: Sequence[str],
+    out: Path,
+    root: Path | None = None,
+    others: Iterable[Path] = (),
+    inputs: Collection[Path] = (),
 ) -> list[str]:
-    """As ``output_names``, once results have followed these videos, and some others that are not tracked."""
+    """Name the results of a tree's videos, once results have followed them and some ``others``."""
     files = [*map(Path, videos), *others]
     changes = _changes(out, files)
     if any(changes):
-        for remark in _follow(out, files, inputs):
+        for remark in _follow(out, files, root, inputs):
             say(remark)
         changes = _changes(out, files)
-    return output_names(videos, out, changes.moved)
+    return output_names(videos, out, changes.moved, [folder_in_tree(video, root) for video in videos])
 
 
 def moved_results(out: Path, videos: Iterable[Path]) -> dict[str, Path]:
@@ -81,7 +96,7 @@ def _changes(out: Path, videos: Iterable[Path]) -> Changes:
     files = {name: out / f"{name}{ENDING}" for name in names_of_results(out)}
     latest_first = sorted(files, key=lambda name: _time_of(files[name]), reverse=True)
     known = {name: known_video(files[name]) for name in latest_first}
-    records = sorted(record.stem for record in out.glob(f"{HIDDEN}/*.json") if record.stem not in files)
+    records = sorted(name for name in _names_ending(out, HIDDEN, ".json") if name not in files)
     tables = {name: one for name in records if (one := known_video(out / f"{name}{ENDING}")).has_contents}
     candidates = list(videos)
     given = {os.path.realpath(video): video for video in reversed(candidates)}
@@ -112,23 +127,22 @@ def _changes(out: Path, videos: Iterable[Path]) -> Changes:
     return Changes(moved, replaced)
 
 
-def follow_videos(out: Path, videos: Sequence[Path], inputs: Collection[Path] = ()) -> list[str]:
+def follow_videos(out: Path, videos: Sequence[Path], root: Path | None = None) -> list[str]:
     """Name the results of moved videos after them, move those of replaced ones aside, and return remarks.
 
-    The ``inputs`` keep their names. So does a result that is in use or cannot be written, and
-    ``moved_results`` goes on finding its video.
+    A result that is in use or cannot be written keeps its name, and ``moved_results`` still finds its video.
     """
-    return _follow(out, videos, inputs) if any(_changes(out, videos)) else []
+    return _follow(out, videos, root, ()) if any(_changes(out, videos)) else []
 
 
-def _follow(out: Path, videos: Sequence[Path], inputs: Collection[Path]) -> list[str]:
+def _follow(out: Path, videos: Sequence[Path], root: Path | None, inputs: Collection[Path]) -> list[str]:
     """The jobs of a cluster start together, so each looks at the results again when its turn has come."""
     try:
         with only_writer(out, ALL_NAMES):
             moved, replaced = _changes(out, videos)
             remarks = _make_way(out, [name for name in replaced if _may_follow(out, name, None, inputs)])
             followers = {name: one for name, one in moved.items() if _may_follow(out, name, one, inputs)}
-            return remarks + _rename_all(out, followers, _new_names(out, followers, moved, videos))
+            return remarks + _rename_all(out, followers, _new_names(out, followers, moved, videos, root))
     except OSError as error:
         return [f"could not rename the results in {out} after their videos ({_cause_of(error)})"]
 
@@ -202,20 +216,38 @@ def _may_follow(out: Path, name: str, video: Path | None, inputs: Collection[Pat
         return True
     if not (owner := owner_of(out, name)):
         return False
-    fitting = [*possible_names(owner), *possible_names(str(video or owner))]
+    folder = split_name(name)[0]
+    fitting = [*possible_names(owner, folder), *possible_names(str(video or owner), folder)]
     return name.removesuffix(WAITING) in fitting or bool(earlier_number(name, owner))
 
 
 def _new_names(
-    out: Path, followers: Mapping[str, Path], moved: Mapping[str, Path], videos: Sequence[Path]
+    out: Path,
+    followers: Mapping[str, Path],
+    moved: Mapping[str, Path],
+    videos: Sequence[Path],
+    root: Path | None,
 ) -> dict[str, str]:
     """Choose the names that tracking these videos would give, but keep one that still fits."""
     places = set(map(os.path.realpath, followers.values()))
     others = {place: video for video in videos if (place := os.path.realpath(video)) not in places}
-    everyone = [*followers.values(), *others.values()]
-    misnamed = {name for name, video in followers.items() if name not in possible_names(str(video))}
+    everyone = list(map(str, [*followers.values(), *others.values()]))
+    folders = [_new_folder(name, str(video), root) for name, video in followers.items()]
+    misnamed = {
+        name
+        for name, video, folder in zip(followers, everyone, folders, strict=False)
+        if name not in possible_names(video, folder)
+    }
+    folders += [folder_in_tree(str(video), root) for video in others.values()]
     owners = {name: None if name in misnamed else video for name, video in moved.items()}
-    return dict(zip(followers, output_names(list(map(str, everyone)), out, owners), strict=False))
+    return dict(zip(followers, output_names(everyone, out, owners, folders), strict=False))
+
+
+def _new_folder(name: str, video: str, root: Path | None) -> str:
+    """A result goes to its video's place in the tree, unless it still fits where it is."""
+    folder, in_tree = split_name(name)[0], folder_in_tree(video, root)
+    stays = folder in fitting_folders(video) and (name in possible_names(video, folder) or not in_tree)
+    return folder if stays else in_tree
 
 
 def _rename(out: Path, name: str, new_name: str, video: Path | None = None) -> str:
@@ -224,8 +256,8 @@ def _rename(out: Path, name: str, new_name: str, video: Path | None = None) -> s
     Return the name that files have got which were in the way, if any were.
     """
     with ExitStack() as locks:
-        for own in dict.fromkeys(map(folded, (name, new_name))):
-            locks.enter_context(lock_file(out / HIDDEN / f"{own}.lock"))
+        for own in {folded(one): one for one in (new_name, name)}.values():
+            locks.enter_context(lock_file(lock_of(out, own)))
             locks.enter_context(only_writer(out, own))
         owner = str(owner_of(out, name))
         files, there = files_named(out, name, owner), files_named(out, new_name)

@@ -1,12 +1,19 @@
-"""Names of results: after what the user typed, the same in every run, and never those of another input."""
+"""Names of results: after what the user typed, the same in every run, and never those of another input.
 
+Results mirror the tree of their videos, so a name may begin with folders, as in day1/clip. Each folder keeps
+the records of its own results, and the top one has a note on each of those below it.
+"""
+
+import glob
 import json
 import os
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import chain, count
+from functools import cache
+from hashlib import sha256
+from itertools import chain, count, takewhile
 from pathlib import Path
 
 from retracker.media.camera import source_name
@@ -18,33 +25,70 @@ from retracker.study.results.inputs import is_live
 MAX_FOLDERS = 3  # above a video, whose names may become part of its results'
 UNKNOWN = "?"  # the owner of a file that no run of ours has written
 HIDDEN = ".retracker"  # beside the results
+FOLDER_NOTE = ".folder"
+WILDCARDS = re.compile(r"[*?]+|%\d*d")  # in a pattern of frames
+
+
+def tree_root(words: Sequence[str], videos: Sequence[str]) -> Path | None:
+    """Find the deepest folder that holds all the recordings and folders which some words name.
+
+    None if the videos were named one by one, and their names tell them apart.
+    """
+    paths = [path_of(video) for video in videos if not is_live(video)]
+    named = (name for word in words for name in ([word] if os.path.exists(word) else glob.glob(word)))
+    folders = {Path(os.path.abspath(name)) for name in named if os.path.isdir(name)} - set(paths)
+    names = {folded(own_names(video)[0]) for video in videos}
+    with suppress(ValueError):  # they lie on several drives, or are all cameras
+        if folders or len(names) < len(videos):
+            return Path(os.path.commonpath([*folders, *(path.parent for path in paths)]))
+    return None
+
+
+def folder_in_tree(video: str, root: Path | None) -> str:
+    """The folders that lead from the root to a video, as day1/; empty if it lies at the top, or elsewhere."""
+    folder = path_of(video).parent
+    if root is None or is_live(video) or not folder.is_relative_to(root):
+        return ""
+    return "".join(f"{part}/" for part in folder.relative_to(root).parts)
 
 
 def output_names(
-    videos: Sequence[str], out: Path, moved: Mapping[str, Path | None] | None = None
+    videos: Sequence[str],
+    out: Path,
+    moved: Mapping[str, Path | None] | None = None,
+    folders: Sequence[str] | None = None,
 ) -> list[str]:
     """For each video, the name with which its files in ``out`` begin.
 
-    That is the video's own, unless another video has it too, in this run or among the results in ``out``.
+    That is the name of its present result. Without one, it is the video's own in its one of the ``folders``,
+    unless another video has that too, in this run or among the results.
     ``moved`` has the videos of the results whose records name another; None for those that will make way.
     """
     new_owners = {
         folded(name): place_of(str(video)) if video else None for name, video in (moved or {}).items()
     }
 
-    def owner(name: str) -> str | None:
-        return new_owners[folded(name)] if folded(name) in new_owners else owner_of(out, name)
+    names_in = cache(lambda folder: _names_in(out, folder))
 
-    places = [place_of(video) for video in videos]
-    choices = [possible_names(video) for video in videos]
+    def owner(name: str) -> str | None:
+        if folded(name) in new_owners:
+            return new_owners[folded(name)]
+        return owner_of(out, name) if folded(name) in names_in(split_name(name)[0]) else None
+
+    used = set(result_folders(out))
+    folders = folders or [""] * len(videos)
+    choices = [possible_names(video, folder) for video, folder in zip(videos, folders, strict=True)]
     num_claims = Counter(folded(name) for names in choices for name in names)
     chosen: list[str] = []
     taken: set[str] = set()
-    for place, names in zip(places, choices, strict=True):
+    for video, folder, names in zip(videos, folders, choices, strict=True):
+        place = place_of(video)
         owners = {name: owner(name) for name in names}
         rivals = set(owners.values()) - {None, UNKNOWN, place}
-        ambiguous = {name for rival in rivals if rival for name in possible_names(rival)}
-        own = (name for name in names if owners[name] == place)
+        ambiguous = {name for rival in rivals if rival for name in possible_names(rival, folder)}
+        elsewhere = (one for one in fitting_folders(video) if one in used and one != folder)
+        earlier = (name for one in elsewhere for name in _names_so_far(video, one, owner))
+        own = (name for name in chain(names, earlier) if owner(name) == place)
         unused = (name for name in names if owners[name] is None and name not in ambiguous)
         free = (name for name in unused if num_claims[folded(name)] == 1)
         counted = (name for name in numbered(names[0]) if owner(name) in (None, place))
@@ -53,39 +97,109 @@ def output_names(
     return chosen
 
 
-def possible_names(video: str) -> list[str]:
-    """Ever more telling names for a video: clip, clip_mp4, day1_clip, mouse3_day1_clip."""
+def _names_in(out: Path, folder: str) -> set[str]:
+    """List the names, folded, that may have files in a folder. It spares looking for each format of each."""
+    with suppress(OSError):
+        return {folded(folder + file.rpartition("_tracks")[0]) for file in os.listdir(out / folder)}
+    return set()
+
+
+def _names_so_far(video: str, folder: str, owner: Callable[[str], str | None]) -> Iterator[str]:
+    """Yield the names that a video's result may have got in a folder."""
+    names = possible_names(video, folder)
+    return chain(names, takewhile(owner, numbered(names[0])))
+
+
+def path_of(video: str) -> Path:
+    """The absolute path of a video, or of the folder whose frames a pattern names."""
+    path = Path(os.path.abspath(video))  # not resolved: a link's target may be named by a hash
+    return path.parent if WILDCARDS.search(path.name) and not path.exists() else path
+
+
+def own_names(video: str) -> list[str]:
+    """What a video is called without its folders: clip, and clip_mp4."""
     if is_live(video):
         return [_live_name(video)]
-    path = Path(os.path.abspath(video))  # not resolved: a link's target may be named by a hash
-    if not path.exists() and re.search(r"[*?]|%\d*d", path.name):  # a pattern of frames
-        words = re.split(r"[*?]+|%\d*d", path.stem)
-        path = path.parent
-        names = ["_".join(filter(None, [path.name, *(word.strip(" _-.") for word in words)]))]
-    elif path.is_dir():
-        names = [path.name]
-    else:
-        names = [path.stem, path.name.replace(".", "_")]
-    folders = path.parent.parts[1:][-MAX_FOLDERS:]
-    names += ["_".join([*folders[-depth:], names[0]]) for depth in range(1, len(folders) + 1)]
-    return list(dict.fromkeys(name or "video" for name in names))
+    path = path_of(video)
+    if path != Path(os.path.abspath(video)):
+        words = WILDCARDS.split(Path(video).stem)
+        return ["_".join(filter(None, [path.name, *(word.strip(" _-.") for word in words)]))]
+    return [path.name] if path.is_dir() else [path.stem, path.name.replace(".", "_")]
 
 
-def other_names(video: str) -> list[str]:
+def possible_names(video: str, folder: str = "") -> list[str]:
+    """Ever more telling names for a video in a folder: clip, clip_mp4, day1_clip, mouse3_day1_clip."""
+    names = own_names(video)
+    above = () if is_live(video) else path_of(video).parent.parts[1:][-MAX_FOLDERS:]
+    names += ["_".join([*above[-depth:], names[0]]) for depth in range(1, len(above) + 1)]
+    return list(dict.fromkeys(folder + (name or "video") for name in names))
+
+
+def fitting_folders(video: str) -> list[str]:
+    """The folders in which a video's result lies, for each root that its tree may have."""
+    return list(dict.fromkeys(folder_in_tree(video, root) for root in path_of(video).parents))
+
+
+def split_name(name: str) -> tuple[str, str]:
+    """Split day1/clip into day1/ and clip."""
+    folder, slash, rest = name.rpartition("/")
+    return folder + slash, rest
+
+
+def other_names(video: str, folder: str) -> list[str]:
     """The names to try if the usual one is in use. The ending comes last: it seldom tells videos apart."""
-    first, *others = possible_names(video)
+    first, *others = possible_names(video, folder)
     return [first, *others[1:], *others[:1]]
 
 
 def earlier_number(name: str, video: str) -> int:
     """Tell the number under which a video's result has made way for that of a later one; 0 if it has not."""
     ending = re.fullmatch(r".+_earlier(\d+)", name)
-    return int(ending[1]) if ending and name not in possible_names(video) else 0
+    return int(ending[1]) if ending and split_name(name)[1] not in possible_names(video) else 0
 
 
 def record_of(out: Path, name: str) -> Path:
     """The file that says whose results have this name, and what they hold."""
-    return out / HIDDEN / f"{name}.json"
+    folder, rest = split_name(name)
+    return out / folder / HIDDEN / f"{rest}.json"
+
+
+def lock_of(out: Path, name: str, ending: str = ".lock") -> Path:
+    """The file that is locked while a job works under this name."""
+    folder, rest = split_name(name)
+    return out / folder / HIDDEN / f"{folded(rest)}{ending}"
+
+
+def note_on(out: Path, subject: str, ending: str) -> Path:
+    """A hidden file for each subject, so that jobs need not take turns at one."""
+    return out / HIDDEN / f"{sha256(os.fsencode(subject)).hexdigest()[:24]}{ending}"
+
+
+def note_folder(out: Path, name: str) -> None:
+    """Note that a result's folder belongs to ``out``. Others below it may be those of other commands."""
+    folder = split_name(name)[0]
+    with suppress(OSError):  # the results matter more
+        if folder and not (note := note_on(out, folder, FOLDER_NOTE)).exists():
+            write_text(note, json.dumps(folder))
+
+
+def result_folders(out: Path) -> list[str]:
+    """List the folders that have results of ``out``, as they begin their names."""
+    folders = [""]
+    for note in out.glob(f"{HIDDEN}/[!.]*{FOLDER_NOTE}"):
+        with suppress(OSError, ValueError):
+            folder = str(json.loads(note.read_bytes()))
+            folders += [] if Path(folder).anchor or ".." in Path(folder).parts else [folder]
+    return sorted(folders)
+
+
+def located(file: Path) -> tuple[Path, str]:
+    """Find the top folder of the results that a file is among, and the folders that lead from there to it."""
+    for out in Path(os.path.abspath(file)).parents[1:]:
+        folder = folder_in_tree(str(file), out)
+        if os.path.exists(note_on(out, folder, FOLDER_NOTE)):
+            return out, folder
+    return file.parent, ""
 
 
 def stored_name(out: Path, video: str) -> str:
@@ -124,6 +238,8 @@ def place_of(video: str) -> str:
 
 def owner_of(out: Path, name: str) -> str | None:
     """The place of the video whose results have this name; None if there are none, or they do not say."""
+    folder, name = split_name(name)
+    out = out / folder
     paths = {kind: out / f"{name}_tracks{export.ending}" for kind, export in TRACK_FORMATS.items()}
     files = [path for kind, path in paths.items() if is_stored(path, kind)]
     if not files:

@@ -307,6 +307,7 @@ class ResultFiles:
         if (unreviewed := unreviewed_path(self.path("npz"))).is_file():
             moves = {unreviewed: unreviewed_path(self.path("npz", name))} | moves
         for source, target in moves.items():
+            target.parent.mkdir(parents=True, exist_ok=True)
             host.replace(source, target)
         self._record.unlink(missing_ok=True)
 
@@ -369,7 +370,8 @@ class ResultFiles:
             self._write_record()
 
     def _write_record(self) -> None:
-        source = output_names.stored_name(self.request.out, self.request.video)
+        output_names.note_folder(self.request.out, self.name)
+        source = output_names.stored_name(self.path("npz").parent, self.request.video)
         files = {kind: asdict(written) for kind, written in self.written.items()}
         record = {"version": RECORD_VERSION, "source": source, "files": files}
         record |= {"tracked_as": self.tracked_as} if self.tracked_as not in ("", source) else {}
@@ -394,12 +396,13 @@ def claim(request: Request, planned: str, taken: Collection[str], stop: Stop) ->
         if request.run and not _wait_for_run(request, locks, stop):
             yield None
             return
+        output_names.note_folder(request.out, planned)  # a command for that folder alone may have tracked it
         obstacles = []
         for name in _names_to_try(request, planned):
             if name != planned and folded(name) in taken:
                 continue
             with ExitStack() as lock:
-                if not _try_lock(request.out / HIDDEN / f"{folded(name)}.lock", lock):
+                if not _try_lock(output_names.lock_of(request.out, name), lock):
                     obstacles.append(f"another job is writing {name}_tracks")
                 elif obstacle := (files := ResultFiles(request, name)).obstacle():
                     obstacles.append(obstacle)
@@ -415,7 +418,7 @@ def claim(request: Request, planned: str, taken: Collection[str], stop: Stop) ->
 def only_writer(out: Path, name: str) -> Iterator[None]:
     """Take turns at an .npz and its record: the app writes its review while a job tracks the video again."""
     with ExitStack() as lock:
-        while not _try_lock(out / HIDDEN / f"{folded(name)}.writing", lock):
+        while not _try_lock(output_names.lock_of(out, name, ".writing"), lock):
             time.sleep(WRITER_POLL_S)
         yield
 
@@ -442,7 +445,7 @@ def _try_lock(path: Path, locks: ExitStack) -> bool:
 
 def earlier_files(request: Request, planned: str) -> list[ResultFiles]:
     """Find what any run has written under the names that this video's results may have."""
-    others = output_names.other_names(request.video)
+    others = output_names.other_names(request.video, output_names.split_name(planned)[0])
     numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
     candidates = (ResultFiles(request, name) for name in dict.fromkeys([planned, *others, *numbered]))
     return [files for files in candidates if files.written]
@@ -450,7 +453,7 @@ def earlier_files(request: Request, planned: str) -> list[ResultFiles]:
 
 def _names_to_try(request: Request, planned: str) -> Iterable[str]:
     """First those under which this run has written before."""
-    others = output_names.other_names(request.video)
+    others = output_names.other_names(request.video, output_names.split_name(planned)[0])
     for files in earlier_files(request, planned) if request.run else ():
         if any(file.contents.run == request.run for file in files.written.values()):
             yield files.name

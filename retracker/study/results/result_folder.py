@@ -8,7 +8,6 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
-from hashlib import sha256
 from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
@@ -22,7 +21,14 @@ from retracker.media.folders import is_video
 from retracker.media.track_files import read_point_names
 from retracker.study.results.contents import KnownVideo
 from retracker.study.results.following import ENDING, known_video, moved_results, names_of_results
-from retracker.study.results.output_names import HIDDEN, earlier_number, record_of, stored_name
+from retracker.study.results.output_names import (
+    HIDDEN,
+    earlier_number,
+    note_on,
+    record_of,
+    result_folders,
+    stored_name,
+)
 from retracker.study.results.result_files import UNKNOWN_RUN, Contents, ResultFiles, files_named
 from retracker.study.results.reviewed_files import Review, read_review, unreviewed_path
 
@@ -117,6 +123,7 @@ class ResultFolder:
         self._failures: dict[str, tuple[int, str]] = {}  # the size that the video had, and the cause
         self._lock = Lock()
         self._scanned: object = None
+        self._folders = [""]  # that had results at the last scan
         self._results: dict[tuple[str, Stamp, Stamp], Result | None] = {}
         self._stored_name = cache(lambda video: stored_name(folder, str(video)))
 
@@ -153,9 +160,10 @@ class ResultFolder:
         """Read the results that have changed."""
         hidden = self.folder / HIDDEN
         with self._lock:
-            stamps = [stamp_of(self.folder), stamp_of(hidden)]
-            if stamps == self._scanned:
+            if self._stamps() == self._scanned:
                 return
+            self._folders = result_folders(self.folder)
+            stamps = self._stamps()
             is_settled = all(abs(time.time() - stamp[0] / 1e9) > SETTLED_S for stamp in stamps if stamp)
             self._scanned = stamps if is_settled else None
 
@@ -170,6 +178,9 @@ class ResultFolder:
             self.by_video, self.replaced = self._by_video(filter(None, self._results.values()))
             self.journals = {state.parent.name for state in hidden.glob("*/state.zip")}
             self._failures = _read_failures(hidden)
+
+    def _stamps(self) -> list[Stamp]:
+        return [stamp_of(self.folder / folder / part) for folder in self._folders for part in ("", HIDDEN)]
 
     def _by_video(self, results: Iterable[Result]) -> tuple[dict[str, Result], list[Result]]:
         """Of a video's several results, the latest finished one counts. Those of replaced videos go apart."""
@@ -211,7 +222,7 @@ def _contents_of(arrays: NpzFile, *, is_detected: bool) -> Contents:
 def note_failure(out: Path, video: str, cause: str) -> None:
     """Record why a video could not be tracked. An empty cause removes that record."""
     source = stored_name(out, video)
-    note = _note_on(out, source, FAILED)
+    note = note_on(out, source, FAILED)
     with suppress(OSError):  # the terminal has the cause, too
         if cause:
             write_text(note, json.dumps({"source": source, "bytes": os.path.getsize(video), "cause": cause}))
@@ -223,7 +234,7 @@ def video_fingerprint(out: Path, tracked_as: str, files: Sequence[Path]) -> str:
     """As ``fingerprint``, but a large video keeps its first one when copying gives it another time."""
     if len(files) != 1 or not is_video(files[0]) or (num_bytes := files[0].stat().st_size) <= HASHED_BYTES:
         return fingerprint(files)
-    note = _note_on(out, f"{tracked_as} {num_bytes} {sample_of(files[0])}", ".video")
+    note = note_on(out, f"{tracked_as} {num_bytes} {sample_of(files[0])}", ".video")
     with suppress(OSError, ValueError):
         return json.loads(note.read_bytes())
     first = fingerprint(files)
@@ -238,10 +249,6 @@ def stamp_of(path: Path) -> Stamp:
         state = path.stat()
         return state.st_mtime_ns, state.st_size
     return None
-
-
-def _note_on(out: Path, subject: str, ending: str) -> Path:
-    return out / HIDDEN / f"{sha256(os.fsencode(subject)).hexdigest()[:24]}{ending}"
 
 
 def _read_failures(hidden: Path) -> dict[str, tuple[int, str]]:

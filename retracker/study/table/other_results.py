@@ -10,6 +10,7 @@ from retracker.media.folders import folders_below
 from retracker.media.series import natural_order
 from retracker.study.project.saved_study import study_at
 from retracker.study.results.following import ENDING, is_earlier, known_video
+from retracker.study.results.output_names import located
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import ResultFolder
 from retracker.study.results.reviewed_files import UNREVIEWED
@@ -40,7 +41,7 @@ class OtherResults:
         if self._is_second(file):
             return "another result of the same video is measured"
         with suppress(ValueError):  # its project is damaged
-            if file.parent.resolve() != self._out and (study := study_at(file.parent)):
+            if (out := located(file)[0]).resolve() != self._out and (study := study_at(out)):
                 return f"part of another study; measure {study.source.name} by itself"
         written = files_named(file.parent, file.name.removesuffix(ENDING)).written.get("npz")
         return "tracked only in part" if written and not written.contents.is_finished else ""
@@ -49,7 +50,7 @@ class OtherResults:
         """Say why a result is not in the table of a study that has videos."""
         if cause := self.why_no_animal(file):
             return cause
-        if file.parent.resolve() == self._out and file.name.endswith(ENDING):
+        if located(file)[0].resolve() == self._out and file.name.endswith(ENDING):
             return "not known to be of a video in the study"
         return f"only the files *{ENDING} in {self._out.name}/ are a study's results"
 

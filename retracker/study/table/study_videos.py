@@ -27,7 +27,7 @@ from retracker.study.results.analyses import Analysis
 from retracker.study.results.contents import path_order
 from retracker.study.results.foreign_results import ForeignResults
 from retracker.study.results.inputs import recordings_below
-from retracker.study.results.output_names import earlier_number
+from retracker.study.results.output_names import earlier_number, split_name
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import Result, ResultFolder
 from retracker.study.setup.setups import NO_SETUP, Setup
@@ -164,7 +164,8 @@ def _earlier_name(result: Result, successor: str | None) -> str:
     if successor is None:
         return result.path.name
     number = result.earlier_number
-    number = number or earlier_number(files_named(result.path.parent, result.name).earlier_name(), successor)
+    files = files_named(result.path.parent, split_name(result.name)[1])
+    number = number or earlier_number(files.earlier_name(), successor)
     return f"{successor} (earlier {number})"
 
 
