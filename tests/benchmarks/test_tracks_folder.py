@@ -73,6 +73,16 @@ def test_a_point_returns_if_it_was_labelled_as_hidden(tmp_path, is_labelled, exp
     assert scores["average_jaccard_redetection"] == pytest.approx(expected, nan_ok=True)
 
 
+@pytest.mark.parametrize(("every", "delta"), [(1, 7 / 50), (2, 3 / 25), (5, math.nan)])
+def test_dense_labels_get_the_metrics_of_tapvid(tmp_path, every, delta):
+    """At 256 x 256 it is 3.7, 7.5, 11.2, 14.9 ... pixels away, and so within 3, 2, 1 and 1 thresholds."""
+    labelled = np.arange(11)[:, None] % every == 0
+    root = write_clip(tmp_path, "a", speed=1.4, labelled=labelled)
+    scores = score(open_benchmark("tracks_folder", root), method=stay)
+    assert scores["average_pts_within_thresh"] == pytest.approx(delta, nan_ok=True)
+    assert (scores["occlusion_accuracy"] == 1) == (scores["average_jaccard"] > 0) == (every < 5)
+
+
 def test_a_point_is_corrected_after_three_misses(tmp_path):
     scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a")), method=Resting())
     assert scores["corrections"] == pytest.approx(0.2)  # it misses frames 2 to 4, and 7 to 9

@@ -12,6 +12,7 @@ from retracker.media.video import read_video, write_video
 from retracker.results import read_tracks
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.own_points import own_points
+from retracker.study.project.saved_study import result_name
 from retracker.study.results.inputs import Video
 from retracker.study.results.output_names import tree_root
 from retracker.study.results.result_folder import ResultFolder
@@ -68,7 +69,13 @@ def test_a_folder_of_queries_mirrors_the_videos(tree, run):
 
 
 def test_a_table_gives_each_video_its_rows_and_names_those_of_others(tree, run, capsys):
-    rows = ["ep2/front;0;12,5;5;a", "wrist;0;11;5;a", "ep1/front.mp4;0;10;5;a", "wrist;1;9;5;b", "top;0;1;1;a"]
+    rows = [
+        "ep2/front;0;12,5;5;a",
+        "wrist;0;11;5;a",
+        "ep1/front.mp4;0;10;5;a",
+        "wrist;1;9;5;b",
+        "top;0;1;1;a",
+    ]
     write("q.csv", "\n".join(["Video;t;x;y;name", *rows]))
     assert run(f"track data --queries q.csv {QUICK}") == 0
     assert [own[:, 1].tolist() for own in queries()] == [[10], [11, 9], [12.5]]
@@ -153,6 +160,13 @@ def test_results_mirror_the_videos_however_the_work_is_shared(tree, run, capsys,
     assert run(f"track data --grid 1 {QUICK}") == run(f"track {VIDEOS[2]} --grid 1 {QUICK}") == 0
     assert results() == RESULTS and capsys.readouterr().out.count("skipped") == 4
     assert [video.name for video in study_videos(Path("out"))] == [f"{name}.mp4" for name in NAMES]
+
+
+def test_a_study_finds_the_results_of_its_subfolders(tree, run):
+    assert run(f"track data --grid 1 {QUICK} --out data/tracks") == 0
+    found = {video.name: video.result for video in study_videos(Path("data"))}
+    assert found == {f"{name}.mp4": tree / f"data/tracks/{name}_tracks.npz" for name in NAMES}
+    assert result_name(tree / "data/ep3/front.mp4", ResultFolder(tree / "data/tracks"), VIDEOS) == "ep3/front"
 
 
 def test_results_without_folders_keep_their_names(tree, run, capsys):
