@@ -24,7 +24,7 @@ RESULTS = [f"{name}_tracks.npz" for name in NAMES]
 QUICK = "--save npz --jobs 1"
 
 
-@pytest.fixture
+@pytest.fixture(autouse=True)
 def tree(folder):
     frames = read_video("clip.mp4")[0]
     for n, video in enumerate(VIDEOS):
@@ -61,14 +61,14 @@ def paired(entries, videos, words=("data",)):
     return [" ".join(points[video].rows_of) for video in listed]
 
 
-def test_a_folder_of_queries_mirrors_the_videos(tree, run):
+def test_a_folder_of_queries_mirrors_the_videos(run):
     for n, name in enumerate(NAMES):
         write(f"queries/{name}.csv", f"t,x,y\n0,{10 + n},5\n")
     assert run(f"track data --queries queries {QUICK}") == 0
     assert [own.tolist() for own in queries()] == [[[0, 10 + n, 5]] for n in range(3)]
 
 
-def test_a_table_gives_each_video_its_rows_and_names_those_of_others(tree, run, capsys):
+def test_a_table_gives_each_video_its_rows_and_names_those_of_others(run, capsys):
     rows = [
         "ep2/front;0;12,5;5;a",
         "wrist;0;11;5;a",
@@ -82,7 +82,7 @@ def test_a_table_gives_each_video_its_rows_and_names_those_of_others(tree, run, 
     assert "its rows of top are of none of these videos" in capsys.readouterr().out
 
 
-def test_each_mask_gets_so_many_points_in_each_frame(tree, run):
+def test_each_mask_gets_so_many_points_in_each_frame(run):
     write_mask("masks/ep1/front.png", 8)
     write_mask("masks/ep1/wrist.mp4.png", 16)
     write_mask("masks/ep2/front/0000.png", 24)
@@ -114,7 +114,7 @@ def test_the_masks_of_a_folder_of_frames_are_named_like_its_images(run):
         ("--mask-points 5", [], "--mask-points: is for --mask"),
     ],
 )
-def test_nothing_is_tracked_while_a_video_lacks_its_points(tree, run, capsys, option, files, message):
+def test_nothing_is_tracked_while_a_video_lacks_its_points(run, capsys, option, files, message):
     for file in files:
         write(file, "video,t,x,y\nwrist,0,5,5\n")
     assert run(f"track data {option} --part 1/3") == 2 and not results()
@@ -131,11 +131,11 @@ def test_nothing_is_tracked_while_a_video_lacks_its_points(tree, run, capsys, op
         ([r"D:\lab\a\top.mp4", r"D:\lab\b\top.mp4"], ["data/a/top.mp4", "data/b/top.mp4"]),
     ],
 )
-def test_a_table_may_name_its_videos_by_any_end_of_their_paths(folder, entries, videos):
+def test_a_table_may_name_its_videos_by_any_end_of_their_paths(entries, videos):
     assert paired(entries, videos) == entries
 
 
-def test_a_video_that_is_tracked_alone_gets_no_rows_of_its_namesakes(folder):
+def test_a_video_that_is_tracked_alone_gets_no_rows_of_its_namesakes():
     assert paired(["top", "a/top", "b/top"], ["data/b/top.mp4"], ["data/b/top.mp4"]) == ["b/top"]
     with pytest.raises(ValueError, match="has no rows for data/c/top"):
         paired(["a/top", "b/top"], ["data/c/top.mp4"], ["data/c/top.mp4"])
@@ -154,7 +154,7 @@ def test_a_video_that_is_tracked_alone_gets_no_rows_of_its_namesakes(folder):
         ["data/ep2/front.mp4 --out out/ep2", "data/ep1 --out out/ep1"],
     ],
 )
-def test_results_mirror_the_videos_however_the_work_is_shared(tree, run, capsys, commands):
+def test_results_mirror_the_videos_however_the_work_is_shared(run, capsys, commands):
     for words in commands:
         assert run(f"track {words} --grid 1 {QUICK}") == 0
     assert run(f"track data --grid 1 {QUICK}") == run(f"track {VIDEOS[2]} --grid 1 {QUICK}") == 0
@@ -169,7 +169,7 @@ def test_a_study_finds_the_results_of_its_subfolders(tree, run):
     assert result_name(tree / "data/ep3/front.mp4", ResultFolder(tree / "data/tracks"), VIDEOS) == "ep3/front"
 
 
-def test_results_without_folders_keep_their_names(tree, run, capsys):
+def test_results_without_folders_keep_their_names(run, capsys):
     for video in VIDEOS[::2]:
         assert run(f"track {video} --grid 1 {QUICK}") == 0
     assert run(f"track data --grid 1 {QUICK}") == 0 and capsys.readouterr().out.count("skipped") == 2
@@ -179,7 +179,7 @@ def test_results_without_folders_keep_their_names(tree, run, capsys):
     assert [found.of(video).name for video in VIDEOS] == ["front", "ep1/wrist", "ep2_front"]
 
 
-def test_results_follow_episodes_that_exchange_their_names(tree, run, capsys):
+def test_results_follow_episodes_that_exchange_their_names(run, capsys):
     assert run(f"track data --grid 1 {QUICK}") == 0
     for source, target in ("ep1", "ep3"), ("ep2", "ep1"), ("ep3", "ep2"):
         shutil.move(f"data/{source}", f"data/{target}")
@@ -187,7 +187,7 @@ def test_results_follow_episodes_that_exchange_their_names(tree, run, capsys):
     assert results() == ["ep1/front_tracks.npz", "ep2/front_tracks.npz", "ep2/wrist_tracks.npz"]
 
 
-def test_the_result_of_a_replaced_video_stays_in_its_folder(tree, run):
+def test_the_result_of_a_replaced_video_stays_in_its_folder(run):
     assert run(f"track data --grid 1 {QUICK}") == 0
     shutil.copy("clip.mp4", VIDEOS[2])
     assert run(f"track data --grid 1 {QUICK}") == 0
