@@ -15,7 +15,7 @@ from retracker.options import USE_A_POINT
 from retracker.results import SparseResult, read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of
-from retracker.study.results.output_names import possible_names
+from retracker.study.results.output_names import located, possible_names
 from retracker.types import VideoTracks
 from retracker.visualize.panels import MatchLines, SideBySide, reference_frame
 from retracker.visualize.spacetime import TURNS
@@ -61,9 +61,9 @@ def run(args: Namespace) -> None:
 
 
 def default_output(args: Namespace) -> Path:
-    """Named after the video, as its tracks are if they had to be told from those of a namesake."""
+    """Named after the video, and after the folders by which its tracks are told from those of a namesake."""
     names = possible_names(str(args.video))
-    tracked = args.tracks[0].stem.removesuffix("_tracks")
+    tracked = located(args.tracks[0])[1].replace("/", "_") + args.tracks[0].stem.removesuffix("_tracks")
     name = tracked if tracked in names else names[0]
     return Path(f"{name}_{'spacetime.png' if args.spacetime else 'visualized.mp4'}")
 

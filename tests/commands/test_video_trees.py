@@ -13,6 +13,7 @@ from retracker.results import read_tracks
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.own_points import own_points
 from retracker.study.project.saved_study import result_name
+from retracker.study.results.following import planned_names
 from retracker.study.results.inputs import Video
 from retracker.study.results.output_names import tree_root
 from retracker.study.results.result_folder import ResultFolder
@@ -164,9 +165,20 @@ def test_results_mirror_the_videos_however_the_work_is_shared(run, capsys, comma
 
 def test_a_study_finds_the_results_of_its_subfolders(tree, run):
     assert run(f"track data --grid 1 {QUICK} --out data/tracks") == 0
+    shutil.rmtree("data/tracks/.retracker")
     found = {video.name: video.result for video in study_videos(Path("data"))}
     assert found == {f"{name}.mp4": tree / f"data/tracks/{name}_tracks.npz" for name in NAMES}
     assert result_name(tree / "data/ep3/front.mp4", ResultFolder(tree / "data/tracks"), VIDEOS) == "ep3/front"
+
+
+def test_a_video_keeps_its_name_beside_one_that_might_be_called_so(tree):
+    videos = ["day1/top.mp4", "day1/day1_top.mp4"]
+    assert planned_names(videos, Path("out"), tree) == ["day1/top", "day1/day1_top"]
+
+
+def test_drawings_of_namesakes_are_told_apart(run):
+    assert run(f"track data --grid 1 {QUICK} --part 1/3") == 0
+    assert run(f"visualize {VIDEOS[0]} out/{RESULTS[0]}") == 0 and Path("ep1_front_visualized.mp4").exists()
 
 
 def test_results_without_folders_keep_their_names(run, capsys):

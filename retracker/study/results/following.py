@@ -18,6 +18,7 @@ from retracker.study.results.output_names import (
     fitting_folders,
     folder_in_tree,
     lock_of,
+    note_folders,
     output_names,
     owner_of,
     possible_names,
@@ -75,6 +76,7 @@ def planned_names(
 ) -> list[str]:
     """Name the results of a tree's videos, once results have followed them and some ``others``."""
     files = [*map(Path, videos), *others]
+    note_folders(out, files, root)
     changes = _changes(out, files)
     if any(changes):
         for remark in _follow(out, files, root, inputs):
@@ -132,6 +134,7 @@ def follow_videos(out: Path, videos: Sequence[Path], root: Path | None = None) -
 
     A result that is in use or cannot be written keeps its name, and ``moved_results`` still finds its video.
     """
+    note_folders(out, videos, root)
     return _follow(out, videos, root, ()) if any(_changes(out, videos)) else []
 
 

@@ -9,7 +9,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from hashlib import sha256
@@ -60,14 +60,13 @@ def output_names(
 ) -> list[str]:
     """For each video, the name with which its files in ``out`` begin.
 
-    That is the name of its present result. Without one, it is the video's own in its one of the ``folders``,
-    unless another video has that too, in this run or among the results.
+    That is the name of its present result. Without one, it is the video's own, unless another video has that
+    too, in this run or among the results. ``folders`` has the ``folder_in_tree`` of each video.
     ``moved`` has the videos of the results whose records name another; None for those that will make way.
     """
     new_owners = {
         folded(name): place_of(str(video)) if video else None for name, video in (moved or {}).items()
     }
-
     names_in = cache(lambda folder: _names_in(out, folder))
 
     def owner(name: str) -> str | None:
@@ -79,6 +78,7 @@ def output_names(
     folders = folders or [""] * len(videos)
     choices = [possible_names(video, folder) for video, folder in zip(videos, folders, strict=True)]
     num_claims = Counter(folded(name) for names in choices for name in names)
+    num_namesakes = Counter(folded(names[0]) for names in choices)
     chosen: list[str] = []
     taken: set[str] = set()
     for video, folder, names in zip(videos, folders, choices, strict=True):
@@ -90,7 +90,9 @@ def output_names(
         earlier = (name for one in elsewhere for name in _names_so_far(video, one, owner))
         own = (name for name in chain(names, earlier) if owner(name) == place)
         unused = (name for name in names if owners[name] is None and name not in ambiguous)
-        free = (name for name in unused if num_claims[folded(name)] == 1)
+        free = (
+            name for name in unused if (num_namesakes if name == names[0] else num_claims)[folded(name)] == 1
+        )
         counted = (name for name in numbered(names[0]) if owner(name) in (None, place))
         chosen.append(next(name for name in chain(own, free, counted) if folded(name) not in taken))
         taken.add(folded(chosen[-1]))
@@ -181,6 +183,13 @@ def note_folder(out: Path, name: str) -> None:
     with suppress(OSError):  # the results matter more
         if folder and not (note := note_on(out, folder, FOLDER_NOTE)).exists():
             write_text(note, json.dumps(folder))
+
+
+def note_folders(out: Path, videos: Iterable[str | Path], root: Path | None) -> None:
+    """Note the folders that mirror a tree and are there, as when each was tracked by itself, or copied."""
+    for folder in {folder_in_tree(str(video), root) for video in videos}:
+        if os.path.isdir(out / folder):
+            note_folder(out, folder)
 
 
 def result_folders(out: Path) -> list[str]:

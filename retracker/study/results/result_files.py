@@ -396,7 +396,6 @@ def claim(request: Request, planned: str, taken: Collection[str], stop: Stop) ->
         if request.run and not _wait_for_run(request, locks, stop):
             yield None
             return
-        output_names.note_folder(request.out, planned)  # a command for that folder alone may have tracked it
         obstacles = []
         for name in _names_to_try(request, planned):
             if name != planned and folded(name) in taken:

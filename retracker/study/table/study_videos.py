@@ -21,13 +21,14 @@ from retracker.study.project.saved_study import (
     result_name,
     results_folder,
     study_at,
+    study_root,
 )
 from retracker.study.project.sources import contents_of
 from retracker.study.results.analyses import Analysis
 from retracker.study.results.contents import path_order
 from retracker.study.results.foreign_results import ForeignResults
 from retracker.study.results.inputs import recordings_below
-from retracker.study.results.output_names import earlier_number, split_name
+from retracker.study.results.output_names import earlier_number, note_folders, split_name
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import Result, ResultFolder
 from retracker.study.setup.setups import NO_SETUP, Setup
@@ -110,6 +111,7 @@ def study_videos(folder: Path) -> list[StudyVideo]:
         source, listed = folder, [] if out == folder else contents_of(folder).videos
     with closing(ResultStates(out, "tiny", "cpu")) as results:
         present = listed or list(recordings_below(folder))
+        note_folders(out, present, study_root(out))
         results.find_videos(present)
         if study and study.has_detector:
             results.open_detector()
