@@ -180,7 +180,7 @@ def test_a_project_that_is_only_looked_at_leaves_nothing(again, project, tmp_pat
     assert list(tmp_path.glob("retracker-*")) == []
 
 
-@pytest.mark.parametrize("name", [NAMES[0], "tracks/ann_day 1_tracks.npz"])
+@pytest.mark.parametrize("name", [NAMES[0], "tracks/ann/day 1_tracks.npz"])
 def test_a_video_or_a_result_that_is_opened_again_has_the_latest_work(again, folder, name):
     with again(folder / name) as app:
         count = len(app.points(0))

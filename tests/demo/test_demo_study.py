@@ -65,8 +65,9 @@ def detector(untracked):
 
 
 def command(folder, detector, *options):
-    words = ["track", folder, "--queries", detector, "--out", folder / "tracks", "--save", "npz", "--jobs", 1]
-    assert main(list(map(str, [*words, *options]))) == 0
+    defaults = {"--out": folder / "tracks", "--save": "npz", "--jobs": 1}
+    others = [word for pair in defaults.items() if pair[0] not in options for word in pair]
+    assert main(list(map(str, ["track", folder, "--queries", detector, *others, *options]))) == 0
 
 
 @pytest.fixture(scope="module")
@@ -146,7 +147,7 @@ def test_what_the_command_has_tracked_is_done(app):
 
 def test_a_video_opens_with_the_tracks_of_its_own_result(app, folder):
     shown = np.load(io.BytesIO(app.ask(1, "GET", "/download/npz").content))
-    np.testing.assert_array_equal(shown["tracks"], np.load(folder / "tracks/bö_day 1_tracks.npz")["tracks"])
+    np.testing.assert_array_equal(shown["tracks"], np.load(folder / "tracks/bö/day 1_tracks.npz")["tracks"])
 
 
 @pytest.mark.parametrize("batch_from_a_fork_server", [None], ids=["in a new interpreter"])
@@ -179,7 +180,7 @@ def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, fo
     def interruptible():
         yield lambda: 130 * (saves.call_count >= 5)
 
-    (folder / "tracks/bö_day 1_tracks.npz").unlink()
+    (folder / "tracks/bö/day 1_tracks.npz").unlink()
     monkeypatch.setattr("retracker.tracking.journal.Journal.save_if_due", saves := Mock())
     monkeypatch.setattr("retracker.shell.interruptible", interruptible)
     with pytest.raises(AssertionError, match="130"):
@@ -234,10 +235,10 @@ def test_the_command_writes_the_review_into_every_format(start, folder, detector
         app.label(1, 5, [50, 60])
         app.ask(1, "PUT", "/points/2/wrong", stretches=[[4, 6]])
     if case == "deleted":
-        (folder / "tracks/bö_day 1_tracks.npz").unlink()
+        (folder / "tracks/bö/day 1_tracks.npz").unlink()
     command(folder, detector.with_stem("other") if case == "another detector" else detector, "--save", "csv")
     for ending in ("npz", "csv"):
-        result = retracker.read_tracks(folder / f"tracks/bö_day 1_tracks.{ending}")
+        result = retracker.read_tracks(folder / f"tracks/bö/day 1_tracks.{ending}")
         assert (result.tracks[5, 0].tolist(), result.confidence[4:7, 1].tolist()) == ([50, 60], [0] * 3)
 
 
@@ -257,14 +258,14 @@ def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untr
     pair = retracker.read_detector(detector).with_animals(2)
     pair.save(file := tmp_path / "pair.safetensors")
     command(folder, file)
-    found = np.load(folder / "tracks/ann_day 1_tracks.npz")["tracks"][11].clip(0, 128)
-    away = (folder / "tracks/ann_day 1_tracks.npz").rename(tmp_path / "away.npz")
+    found = np.load(folder / "tracks/ann/day 1_tracks.npz")["tracks"][11].clip(0, 128)
+    away = (folder / "tracks/ann/day 1_tracks.npz").rename(tmp_path / "away.npz")
     with start(folder) as app:
         app.open_detector(file)
         app.client.put("/api/workspace/scheme", json={"look_alike": True})
         exchanged = np.roll(found, len(PARTS), axis=0).tolist()
         app.ask(0, "PUT", "/labels", t=11, answers=dict(zip(pair.names, exchanged, strict=True)))
-        away.rename(folder / "tracks/ann_day 1_tracks.npz")
+        away.rename(folder / "tracks/ann/day 1_tracks.npz")
         assert [point["anchors"][0][1:] for point in app.points(0)] == found.tolist() != exchanged
 
 
@@ -336,7 +337,7 @@ def test_a_reviewed_video_is_listed_without_doubt_also_after_another_run(start, 
 
 
 def test_a_damaged_result_is_named_and_left_out(app, folder):
-    (folder / "tracks/bö_day 1_tracks.npz").write_bytes(b"PK")
+    (folder / "tracks/bö/day 1_tracks.npz").write_bytes(b"PK")
     assert app.export()[1] == [f"Left out, as they cannot be read (1): {NAMES[1]}"]
 
 
@@ -517,7 +518,7 @@ def test_a_table_that_is_named_after_another_open_video_is_said_to_be(start, fol
 @pytest.mark.parametrize("owner", ["ann", "bö"])
 def test_the_result_of_a_namesake_is_said_to_be(app, folder, owner):
     url = f"/api/sessions/{app.videos()[0]['session']}/points/table?name=result.npz"
-    reply = app.client.post(url, content=(folder / f"tracks/{owner}_day 1_tracks.npz").read_bytes()).json()
+    reply = app.client.post(url, content=(folder / f"tracks/{owner}/day 1_tracks.npz").read_bytes()).json()
     assert ("seems to be of bö/day 1.mp4" in reply["remark"]) == (owner == "bö")
 
 

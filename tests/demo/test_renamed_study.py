@@ -23,6 +23,11 @@ def numbers(summary):
     return sorted(line.split(",", 2)[2] for line in summary.text.splitlines())
 
 
+def remove_hidden_folders(folder):
+    for hidden in list(folder.rglob(".retracker")):
+        rmtree(hidden)
+
+
 @pytest.fixture
 def reviewed(start, folder, detector):
     """The folder, with a wrong and a hidden interval in its first video."""
@@ -37,8 +42,10 @@ def test_renamed_groups_are_done_and_reviewed(start, folder, reviewed):
     (folder / "bö").rename(folder / "control")
     with start(folder) as app:
         assert (app.states(), app.points(1)) == (["done", "done"], reviewed)
-    names = [file.name for file in sorted(folder.glob("tracks/**/*_tracks.npz"))]
-    assert names == ["control_day 1_tracks.npz", *["treated_day 1_tracks.npz"] * 2]  # and the unreviewed one
+    expected = [
+        folder / "tracks" / one / "day 1_tracks.npz" for one in ("control", "treated", "treated/unreviewed")
+    ]
+    assert sorted(folder.glob("tracks/**/*_tracks.npz")) == expected
 
 
 @pytest.mark.usefixtures("reviewed")
@@ -69,7 +76,7 @@ def test_one_file_of_a_renamed_video_gets_its_own_edits(study, tmp_path):
 
 def test_without_the_hidden_folder_the_review_stays(start, folder, reviewed):
     before = retracker.summarise(folder).text
-    rmtree(folder / "tracks/.retracker")
+    remove_hidden_folders(folder)
     assert retracker.summarise(folder).text == before
     with start(folder) as app:
         assert (app.states(), app.points(0)) == (["done", "outdated"], reviewed)
@@ -80,7 +87,7 @@ def test_without_the_hidden_folder_the_review_stays(start, folder, reviewed):
 def test_without_the_hidden_folder_the_commands_know_a_reviewed_result_too(
     folder, detector, tmp_path, capsys
 ):
-    rmtree(folder / "tracks/.retracker")
+    remove_hidden_folders(folder)
     copy = copytree(folder, tmp_path / "copy")
     assert retracker.summarise(folder).notes[0].startswith("The tracks of bö/day 1.mp4 are outdated")
     command(copy, detector)
@@ -88,16 +95,16 @@ def test_without_the_hidden_folder_the_commands_know_a_reviewed_result_too(
 
 
 def test_a_result_without_a_record_is_kept_as_the_unreviewed_one(start, folder):
-    rmtree(folder / "tracks/.retracker")
-    before = (folder / "tracks/ann_day 1_tracks.npz").read_bytes()
+    remove_hidden_folders(folder)
+    before = (folder / "tracks/ann/day 1_tracks.npz").read_bytes()
     with start(folder) as app:
         app.ask(0, "PUT", "/points/1/wrong", stretches=[[2, 4]])
         assert table(app)["notes"] == []
-    assert (folder / "tracks/unreviewed/ann_day 1_tracks.npz").read_bytes() == before
+    assert (folder / "tracks/ann/unreviewed/day 1_tracks.npz").read_bytes() == before
 
 
 def test_a_result_is_not_made_again_from_another_videos_unreviewed_file(start, folder, reviewed):
-    copyfile(folder / "tracks/bö_day 1_tracks.npz", folder / "tracks/unreviewed/ann_day 1_tracks.npz")
+    copyfile(folder / "tracks/bö/day 1_tracks.npz", folder / "tracks/ann/unreviewed/day 1_tracks.npz")
     rmtree(folder / "tracks/.retracker/edited")
     with start(folder) as app:
         assert [point["xy"][-1] for point in app.points(0)] == [point["xy"][-1] for point in reviewed]
@@ -133,7 +140,7 @@ def test_a_reviewed_result_that_is_copied_in_is_shown_and_stays(start, study, tm
 
 
 def test_the_command_has_the_apps_notes_on_outdated_videos_and_other_results(start, folder, detector):
-    copyfile(folder / "tracks/ann_day 1_tracks.npz", folder / "copy.npz")
+    copyfile(folder / "tracks/ann/day 1_tracks.npz", folder / "copy.npz")
     with start(folder, detector_file=detector.with_name("other.safetensors")) as app:
         notes = table(app)["notes"]
     assert retracker.summarise(folder).notes == notes

@@ -58,7 +58,7 @@ def test_both_days_are_in_the_table_and_the_work_returns_with_its_video(
 @pytest.mark.usefixtures("monday")
 def test_an_earlier_result_is_not_opened_with_the_later_video(folder):
     with pytest.raises(ValueError, match="is not there"):
-        files_to_open(folder / "tracks/ann_day 1_tracks.npz")
+        files_to_open(folder / "tracks/ann/day 1_tracks.npz")
 
 
 def test_a_video_that_is_replaced_under_the_app_is_not_tracked_with_the_earlier_labels(
@@ -79,4 +79,4 @@ def test_a_video_that_is_replaced_under_the_app_does_not_get_the_earlier_tracks(
         (folder / NAMES[0]).write_bytes((folder / NAMES[0]).read_bytes() + b"\0\0\0\x08free")
         (folder / "tracks/touched").touch()  # so that the results are read again
         assert list(rows(app)) == [NAMES[1], EARLIER]
-    assert len(list(folder.glob("tracks/*.npz"))) == 2
+    assert len(list(folder.glob("tracks/*/*.npz"))) == 2

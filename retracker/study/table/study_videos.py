@@ -105,10 +105,8 @@ def study_videos(folder: Path) -> list[StudyVideo]:
     folder = folder.resolve()
     out = results_in(folder)
     study = study_at(out)
-    if study is not None:
-        source, listed = study.source, study.videos()
-    else:
-        source, listed = folder, [] if out == folder else contents_of(folder).videos
+    source = study.source if study else folder
+    listed = study.videos() if study else [] if out == folder else contents_of(folder).videos
     with closing(ResultStates(out, "tiny", "cpu")) as results:
         present = listed or list(recordings_below(folder))
         note_folders(out, present, study_root(out))
