@@ -96,10 +96,15 @@ def eager(folder, monkeypatch):
 @pytest.mark.usefixtures("eager")
 @pytest.mark.parametrize(
     ("options", "count"),
-    [("--jobs 1", 2), pytest.param("--jobs 2", 2, marks=forks), ("--save npz,mp4", 3), ("--no-subpixel", 3)],
+    [
+        ("npz --jobs 1", 2),
+        pytest.param("npz --jobs 2", 2, marks=forks),
+        ("npz,mp4", 3),
+        ("npz --no-subpixel", 3),
+    ],
 )
 def test_the_command_leaves_out_what_the_same_run_has_finished(run, capfd, options, count):
-    assert run(f"{LINE} --save npz --part 3/3") == run(f"{LINE} --save npz {options}") == 0
+    assert run(f"{LINE} --save npz --part 3/3") == run(f"{LINE} --save {options}") == 0
     lines = [line for line in capfd.readouterr().err.splitlines() if line.startswith("all videos: about")]
     assert lines[0].endswith(f"left ({count} of 3 to do)")
 

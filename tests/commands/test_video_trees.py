@@ -111,6 +111,7 @@ def test_the_masks_of_a_folder_of_frames_are_named_like_its_images(run):
         ("--queries q", [*(f"q/{name}.csv" for name in NAMES), "q/ep2/front.npz"], "front.npz: each may"),
         ("--queries a.csv --queries b.csv", [], "--queries is given twice, as a.csv and as b.csv"),
         ("--mask a.png --mask b.png", [], "--mask is given twice"),
+        ("--keyframes a.csv --keyframes b.csv", [], "--keyframes is given twice"),
         ("--grid-frame 0 --grid-frame 1", [], "--grid-frame is given twice"),
         ("--mask-points 5", [], "--mask-points: is for --mask"),
     ],

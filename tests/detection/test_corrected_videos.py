@@ -165,11 +165,6 @@ def test_keyframes_that_replace_earlier_ones_say_so(run):
     assert ["was corrected before" in said for said in (first, run(line))] == [False, True]
 
 
-def test_of_two_files_of_keyframes_the_unused_one_is_named(run):
-    said = run(f"track videos/day1.mp4 --out out --keyframes ann.csv --keyframes {table('day1.csv')}")
-    assert "ann.csv is left out" in said
-
-
 def test_a_corrected_result_is_kept_when_its_video_is_tracked_otherwise(run):
     run(f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}")
     run(f"{DAY1} --every-frame")
