@@ -29,7 +29,6 @@ from retracker.study.project.scheme import Role, Scheme
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of, tracked_result
 from retracker.study.project.store import Store
-from retracker.study.results.output_names import split_name
 from retracker.study.results.result_files import Contents, ResultFiles, files_named, only_writer
 from retracker.study.results.result_folder import Result
 from retracker.study.results.reviewed_files import Review, note_review, unreviewed_path
@@ -91,7 +90,7 @@ def restore_record(record: VideoRecord | None, result: Result | None) -> bool:
     if result.review is None or result.review.edits != edits_hash(record):
         return False
     contents = result.as_run(record.result)
-    files_named(result.path.parent, split_name(result.name)[1], result.video.place).record("npz", contents)
+    files_named(result.out, result.name, result.video.place).record("npz", contents)
     return True
 
 

@@ -374,7 +374,8 @@ class ResultFiles:
         source = output_names.stored_name(self.path("npz").parent, self.request.video)
         files = {kind: asdict(written) for kind, written in self.written.items()}
         record = {"version": RECORD_VERSION, "source": source, "files": files}
-        record |= {"tracked_as": self.tracked_as} if self.tracked_as not in ("", source) else {}
+        tracked_as = self.tracked_as or output_names.stored_name(self.request.out, self.request.video)
+        record |= {"tracked_as": tracked_as} if tracked_as != source else {}
         if (video := self._video).has_contents:
             record["video"] = {"bytes": video.num_bytes, "sample": video.sample, "images": video.num_images}
         with replacing(self._record, durable=True) as partial:

@@ -72,6 +72,11 @@ class Result(NamedTuple):
         return Result(files.name, path, contents, read_review(path), roles, has_queries, video, tracked_as)
 
     @property
+    def out(self) -> Path:
+        """The folder from which its name leads to it."""
+        return self.path.parents[self.name.count("/")]
+
+    @property
     def is_recorded(self) -> bool:
         return bool(self.tracked_as)
 

@@ -28,7 +28,7 @@ from retracker.study.results.analyses import Analysis
 from retracker.study.results.contents import path_order
 from retracker.study.results.foreign_results import ForeignResults
 from retracker.study.results.inputs import recordings_below
-from retracker.study.results.output_names import earlier_number, note_folders, split_name
+from retracker.study.results.output_names import earlier_number, note_folders
 from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import Result, ResultFolder
 from retracker.study.setup.setups import NO_SETUP, Setup
@@ -164,8 +164,7 @@ def _earlier_name(result: Result, successor: str | None) -> str:
     if successor is None:
         return result.path.name
     number = result.earlier_number
-    files = files_named(result.path.parent, split_name(result.name)[1])
-    number = number or earlier_number(files.earlier_name(), successor)
+    number = number or earlier_number(files_named(result.out, result.name).earlier_name(), successor)
     return f"{successor} (earlier {number})"
 
 
