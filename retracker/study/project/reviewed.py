@@ -90,7 +90,7 @@ def restore_record(record: VideoRecord | None, result: Result | None) -> bool:
     if result.review is None or result.review.edits != edits_hash(record):
         return False
     contents = result.as_run(record.result)
-    files_named(result.path.parent, result.name, result.video.place).record("npz", contents)
+    files_named(result.out, result.name, result.video.place).record("npz", contents)
     return True
 
 
