@@ -8,6 +8,9 @@ from functools import cache
 from importlib import import_module
 from pathlib import Path
 
+import retracker  # noqa: F401 -- before torch, so that MKL rounds alike with any number of threads
+
+# isort: split
 import pytest
 import torch
 from huggingface_hub import hf_hub_download

@@ -33,7 +33,7 @@ from retracker.benchmarks.protocol import Staged, size_of
 from retracker.benchmarks.runner import Evaluation, slug
 from retracker.benchmarks.tracking import FRAMES_PER_SECOND, TrackBenchmark
 from retracker.benchmarks.watched import STRETCH, read_frames
-from retracker.media.video import write_video
+from retracker.media.video import DRAWN, write_video
 from retracker.types import VideoSample
 from retracker.visualize.curves import clean_axes, write_figure
 from retracker.visualize.drawing import DISTINCT
@@ -148,7 +148,9 @@ def draw_cause(item: VideoSample, answer: Staged, hit: Bool[Tensor, "T N"], caus
         return SideBySide(panels=panels, truth=truth).draw(image[:, top:bottom, left:right], t - start)
 
     file = Path(f"{stem}_frames_{frames.start}-{frames.stop - 1}.mp4")
-    write_video(file, map(draw, frames, read_frames(item, frames), strict=True), FRAMES_PER_SECOND)
+    write_video(
+        file, map(draw, frames, read_frames(item, frames), strict=True), FRAMES_PER_SECOND, comment=DRAWN
+    )
     return file
 
 

@@ -30,7 +30,7 @@ from retracker.benchmarks.protocol import (
 from retracker.data.datasets.frames import FrameFolders, Stored
 from retracker.geometry.coords import rescale
 from retracker.media.image import read_frame
-from retracker.media.video import write_video
+from retracker.media.video import DRAWN, write_video
 from retracker.metrics.labelled import Outcomes, outcomes
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.metrics.tracks import (
@@ -142,7 +142,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
             item.video, *(part[:, points] for part in parts), first_frame=item.queries.frame[points]
         )
         file = Path(f"{path}.mp4")
-        write_video(file, drawn, FRAMES_PER_SECOND)
+        write_video(file, drawn, FRAMES_PER_SECOND, comment=DRAWN)
         return file
 
     def independence_error(

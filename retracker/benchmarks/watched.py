@@ -41,7 +41,7 @@ from retracker.benchmarks.tracking import (
 )
 from retracker.media.image import write_image
 from retracker.media.sources import FrameSource
-from retracker.media.video import write_video
+from retracker.media.video import DRAWN, write_video
 from retracker.metrics.labelled import SURE, WRONG_FROM, outcomes
 from retracker.types import VideoSample
 from retracker.visualize.panels import draw_side_by_side, spread_evenly
@@ -178,7 +178,7 @@ class WatchedBenchmark(TrackBenchmark, ABC):
             first_frame=(item.queries.frame[points] - frames.start).clamp(min=0),
         )
         file = Path(f"{path}_frames_{frames.start}-{frames.stop - 1}.mp4")
-        write_video(file, drawn, FRAMES_PER_SECOND)
+        write_video(file, drawn, FRAMES_PER_SECOND, comment=DRAWN)
         return file
 
 

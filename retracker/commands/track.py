@@ -22,7 +22,7 @@ from retracker.study.batch.jobs import PROGRAM
 from retracker.study.batch.many_videos import Batch, title_of
 from retracker.study.batch.one_video import Outcome, chosen_window
 from retracker.study.batch.options import TrackOptions
-from retracker.study.batch.own_points import own_points
+from retracker.study.batch.own_points import own_points, without_masks
 from retracker.study.results.inputs import Video, is_live, videos_named
 from retracker.study.results.output_names import tree_root
 from retracker.tracking.checks import check_probability, check_tracker
@@ -33,7 +33,7 @@ def run(arguments: Namespace) -> int:
     args = TrackOptions(**vars(arguments))
     check_arguments(args)
     args = studies.for_study(detecting.without_unused(args))
-    window, videos = chosen_window(args), videos_named(args.video, stills=args.stills)
+    window, videos = chosen_window(args), without_masks(args, videos_named(args.video, stills=args.stills))
     number, num_parts = args.part or (1, 1)
     part = slice(number - 1, None, num_parts)
     if not videos[part]:

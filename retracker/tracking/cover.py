@@ -15,7 +15,7 @@ from retracker.media.resizing import Size
 from retracker.media.sources import Frame
 from retracker.tracking.journal import Journal
 from retracker.tracking.online import AnyFrame, OnlineTracker
-from retracker.tracking.queries import checked_mask
+from retracker.tracking.queries import checked_mask, own_copy
 from retracker.tracking.seeding import choose_seeds, in_mask
 from retracker.types import FrameTracks, Reason, TensorStruct
 
@@ -47,6 +47,8 @@ class Cover:
     mask: Tensor | np.ndarray | None = None
 
     def __post_init__(self) -> None:
+        if self.mask is not None:
+            object.__setattr__(self, "mask", own_copy(self.mask))
         if isinstance(self.count, bool) or not isinstance(self.count, int | np.integer) or self.count < 1:
             raise ValueError(f"expected a cover of at least 1 point, got {self.count!r}")
 

@@ -102,6 +102,9 @@ class Mask(Layout):
     frame: int | Sequence[int] = 0
     num_points: int | None = None
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "mask", own_copy(self.mask))
+
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         mask = checked_mask(self.mask, (height, width))
         if self.num_points is not None:
@@ -135,6 +138,11 @@ def _middles(pixels: Int[np.ndarray, "P 2"], count: int) -> list[list[int]]:
     half = count // 2
     cut = len(pixels) * half // count
     return _middles(pixels[:cut], half) + _middles(pixels[cut:], count - half)
+
+
+def own_copy(mask: Any) -> Any:
+    """A copy, since callers refill one array with the mask of each video in turn."""
+    return mask.detach().clone() if isinstance(mask, Tensor) else np.array(mask)
 
 
 def checked_mask(values: Any, size: Size) -> Bool[Tensor, "H W"]:

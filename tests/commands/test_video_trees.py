@@ -93,6 +93,14 @@ def test_each_mask_gets_so_many_points_in_each_frame(run):
     assert [(own[:, 1] // 8).tolist() for own in queries()] == [[1] * 6, [2] * 6, [3, 3, 3, 4, 4, 4]]
 
 
+def test_numbered_masks_in_the_dataset_are_no_video(run):
+    for name in NAMES:
+        for frame in range(2):
+            write_mask(f"data/masks/{name}/{frame}.png", 8)
+    assert run(f"track data --mask data/masks --mask-points 1 {QUICK}") == 0
+    assert results() == RESULTS
+
+
 def test_the_masks_of_a_folder_of_frames_are_named_like_its_images(run):
     Path("frames/0.png").unlink()
     write_mask("masks/frames/1.png", 8)

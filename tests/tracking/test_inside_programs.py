@@ -35,6 +35,13 @@ def test_refilled_points_and_frames_change_no_track(tiny, video, array):
         found.tracks.zero_()
 
 
+@pytest.mark.parametrize("array", [np.ones((4, 4), bool), torch.ones(4, 4)], ids=type)
+def test_a_mask_stays_as_it_was_given(array):
+    mask, cover = retracker.Mask(array, spacing=2), retracker.Cover(5, array)
+    array[:2] = 0
+    assert mask.count((4, 4)) == 4 and cover.region((4, 4)).all()
+
+
 @pytest.mark.parametrize("nothing", [[], np.zeros(0), np.zeros((0, 2)), torch.zeros(0, 2)], ids=repr)
 def test_a_detector_may_have_found_nothing(model, video, nothing):
     tracker = OnlineTracker(model)

@@ -59,6 +59,19 @@ def own_points(
     return {video: OwnPoints(queries, None, tuple(own)) for video, own in rows.items()}, remark
 
 
+def without_masks(args: TrackOptions, videos: list[Video]) -> list[Video]:
+    """Numbered masks look like frames. Leave out their folder, unless the command names videos in it."""
+
+    def is_among_masks(path: str) -> bool:
+        return args.mask is not None and Path(os.path.abspath(path)).is_relative_to(
+            os.path.abspath(args.mask)
+        )
+
+    if any(map(is_among_masks, args.video)):
+        return videos
+    return [video for video in videos if not is_among_masks(video.where)] or videos
+
+
 def mask_of_frame(masks: Path, frame: int, source: FrameSource) -> Path:
     """Choose among a video's masks the one that is named like a frame's image, or else by its number.
 
