@@ -85,9 +85,11 @@ class LocalTree:
 
 def find_videos(tree: Tree) -> Iterator[str]:
     """Yield the path of each video: a folder's own in natural order, and then those of its subfolders."""
+    stems: set[str] = set()  # the frames in a/ were taken out of a.mp4
     for folder in walk(tree):
+        stems.update(folder.path_of(os.path.splitext(name)[0]) for name in folder.videos)
         if folder.is_video:
-            yield folder.path
+            yield from {folder.path} - stems
         elif len(folder.frames) > len(folder.videos) and folder.has_series:  # more than their thumbnails
             left_out = f"left out {len(folder.frames)} single images that lie beside videos"
             remedy = "if they are frames, give them a folder of their own"
@@ -101,11 +103,17 @@ def videos_below(root: str | Path) -> list[Path]:
 
 
 def videos_of(folder: str | Path) -> list[Path]:
-    """The videos that a user means by naming a folder: itself if it holds frames, or else those below it."""
+    """The videos that a user means by naming a folder: itself if it holds frames, or else those below it.
+
+    Images are no frames if there are as many video files below them.
+    """
     videos = videos_below(folder)
     if videos[:1] != [Path(folder)]:
         return videos
     if others := videos[1:]:
+        if sum(map(os.path.isfile, others)) >= (count := len(Folder(LocalTree(folder), "").frames)):
+            warnings.warn(f"{folder}: left out {count} single images that lie above its videos", stacklevel=1)
+            return others
         left_out = f"left out the videos in its subfolders, such as {others[0]}"
         warnings.warn(f"{folder}: is read as one video of frames; {left_out}", stacklevel=1)
     return videos[:1]

@@ -55,7 +55,8 @@ def choose_keyframes(result: VideoTracks | SparseTracks, size: Size) -> list[Vie
             what = (
                 f"{len(fixed)} points that stay in place while the others move, as on a gripper or a bonnet"
             )
-            warnings.warn(f"COLMAP does not get {what}", stacklevel=1)
+            doubt = "if the camera stood still, it reconstructs only what moved"
+            warnings.warn(f"COLMAP does not get {what}; {doubt}", stacklevel=1)
             return keyframes
     return _keyframes(_views(result, size), size, _has_moved)
 

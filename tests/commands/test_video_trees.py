@@ -3,6 +3,7 @@
 import re
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -10,12 +11,13 @@ import torch
 from retracker.media.image import write_image
 from retracker.media.video import read_video, write_video
 from retracker.results import read_tracks
+from retracker.study.batch import studies
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.own_points import own_points
 from retracker.study.project.saved_study import result_name
 from retracker.study.results.following import planned_names
 from retracker.study.results.inputs import Video
-from retracker.study.results.output_names import tree_root
+from retracker.study.results.output_names import note_folder, tree_root
 from retracker.study.results.result_folder import ResultFolder
 from retracker.study.table.study_videos import study_videos
 
@@ -214,3 +216,28 @@ def test_the_result_of_a_replaced_video_stays_in_its_folder(run):
     assert run(f"track data --grid 1 {QUICK}") == 0
     assert results() == sorted([*RESULTS, "ep2/front_earlier1_tracks.npz"])
     assert study_videos(Path("out"))[-1].name == "ep2/front.mp4 (earlier 1)"
+
+
+def test_a_folder_may_have_the_name_under_which_earlier_tracks_are_kept(run):
+    shutil.move("data/ep2", "data/ep1/unreviewed")
+    assert run(f"track data/ep1/unreviewed data/ep1/front.mp4 --grid 1 {QUICK}") == 0
+    assert results() == ["front_tracks.npz", "unreviewed_/front_tracks.npz"]
+
+
+def test_a_pattern_that_meets_the_folder_of_results_skips_it(run):
+    for words in ("data/ep2", "data/ep2 data/tracks"):
+        assert run(f"track {words} --grid 1 {QUICK} --out data/tracks") == 0
+
+
+def test_rows_that_are_paired_by_the_ends_of_their_paths_are_named():
+    write("q.csv", "video,t,x,y\n/gone/day1/front.mp4,0,5,5\n/gone/day1/wrist.mp4,0,5,5\n")
+    videos = [Video(str(video)) for video in VIDEOS[:2]]
+    _, remark = own_points(TrackOptions(queries=Path("q.csv")), videos, Path("data/ep1").absolute())
+    assert remark.endswith("front.mp4 gets the rows of /gone/day1/front.mp4")
+
+
+def test_a_subfolder_of_a_studys_results_stands_for_them_all(tree, monkeypatch):
+    monkeypatch.setattr(studies, "study_of", lambda args: Mock() if args.out.name == "tracks" else None)
+    note_folder(tree / "tracks", "ep1/front")
+    outs = [studies.for_study(TrackOptions(out=tree / "tracks" / name)).out for name in ("ep1", "trial")]
+    assert outs == [tree / "tracks", tree / "tracks/trial"]

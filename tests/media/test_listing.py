@@ -134,6 +134,7 @@ def touch(root, names):
     ("files", "videos"),
     [
         ("b10.mp4 b9.mp4 a/c.avi", "b9.mp4 b10.mp4 a/c.avi"),
+        ("a.mp4 a/1.png a/2.png b/1.png b/2.png c.mp4 c/d.mp4", "a.mp4 c.mp4 b c/d.mp4"),
         ("e1.mp4 e1.jpg e2.mp4 e2.jpg", "e1.mp4 e2.mp4"),
         ("plots/loss.png plots/map.png one/1.png rgb/a.png rgb/b.png", "rgb"),
         ("e/cam.mp4 cam_tracks.mp4 cam_tracks.npz own_tracks.mp4", "own_tracks.mp4 e/cam.mp4"),
@@ -157,6 +158,7 @@ def test_a_drawn_video_is_known_under_any_name(tmp_path):
     ("files", "videos", "remark"),
     [
         ("1.png 2.png a.mp4", ["a.mp4"], "left out 2 single images that lie beside videos"),
+        ("1.png 2.png a/x.mp4 b/x.mp4", ["a/x.mp4", "b/x.mp4"], "left out 2 single images that lie above"),
         ("1.png 2.png masks/1.png masks/2.png", [""], "left out the videos in its subfolders.*masks"),
     ],
 )

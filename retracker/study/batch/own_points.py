@@ -56,6 +56,12 @@ def own_points(
     used = {cell for own in rows.values() for cell in own}
     unused = listed(cell for cell in cells if cell not in used)
     remark = unused and f"{queries}: its rows of {unused} are of none of these videos"
+    if _have_moved(cells):  # nothing tells another day's table from that of another machine
+        video, [cell, *_] = next(iter(rows.items()))
+        moved = (
+            f"{queries}: its paths lead nowhere, so their ends count; {video.where} gets the rows of {cell}"
+        )
+        remark = "\n".join(filter(None, [moved, remark]))
     return {video: OwnPoints(queries, None, tuple(own)) for video, own in rows.items()}, remark
 
 
@@ -116,11 +122,13 @@ def _masks_below(folder: Path) -> list[Path]:
 
 def _tails_of_cells(cells: Sequence[str]) -> dict[str, Tail]:
     """Of absolute paths that lead nowhere, as those of another machine, only what tells them apart counts."""
-    paths = [PureWindowsPath(cell) for cell in cells]
-    tails = [_tail(path) for path in paths]
-    has_moved = all(path.anchor for path in paths) and not any(map(os.path.exists, cells))
-    num_shared = len(os.path.commonprefix([tail[:-1] for tail in tails])) if has_moved else 0
+    tails = list(map(_tail, cells))
+    num_shared = len(os.path.commonprefix([tail[:-1] for tail in tails])) if _have_moved(cells) else 0
     return {cell: tail[num_shared:] for cell, tail in zip(cells, tails, strict=True)}
+
+
+def _have_moved(cells: Sequence[str]) -> bool:
+    return all(PureWindowsPath(cell).anchor for cell in cells) and not any(map(os.path.exists, cells))
 
 
 def _tail(path: str | os.PathLike[str]) -> Tail:

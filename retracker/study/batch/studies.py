@@ -17,6 +17,7 @@ from retracker.study.batch.options import TrackOptions
 from retracker.study.project.reviewed import restore_record
 from retracker.study.project.saved_study import SavedStudy, study_at, study_root
 from retracker.study.results.following import planned_names
+from retracker.study.results.output_names import located
 from retracker.study.results.result_files import Contents, ResultFiles, files_named
 from retracker.study.results.result_folder import Result
 from retracker.types import VideoTracks
@@ -28,7 +29,13 @@ def study_of(args: TrackOptions) -> SavedStudy | None:
 
 
 def for_study(args: TrackOptions) -> TrackOptions:
-    """A study always gets its .npz files first, and its own project need not be given as keyframes."""
+    """A study always gets its .npz files first, and its own project need not be given as keyframes.
+
+    A subfolder of its results stands for them all: else a run there would pass over the review.
+    """
+    top, _ = located(args.out / "result")
+    if top != args.out and study_of(replace(args, out=top)):
+        args = replace(args, out=top)
     if (study := study_of(args)) is None:
         return args
     say(f"the results include the labels and the review in {study.project}")

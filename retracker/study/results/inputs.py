@@ -50,6 +50,7 @@ def videos_named(words: Sequence[str], *, stills: bool = False) -> list[Video]:
     listed = {name for word in words if os.path.isdir(word) for name in expanded[word]}  # known as videos
     names = list({name if is_live(name) else os.path.abspath(name): name for name in patterns}.values())
     results = {name for name in set(names) - listed if not is_live(name) and is_result(Path(name))}
+    results |= set(filter(_has_only_results, set(words) & set(names)))
     if len(results) < len(names):  # else they are meant
         for name in sorted(results):
             say(f"skipped {name}, which is an earlier result")
@@ -90,6 +91,10 @@ def _expand(word: str, *, stills: bool) -> list[str]:
     # Microscopes give each stack a folder of its own, whose name says more.
     is_one_stack = len(videos) == 1 and videos[0].parent == path and is_picture(videos[0])
     return [word] if is_one_stack or videos in ([], [path]) else list(map(str, videos))
+
+
+def _has_only_results(name: str) -> bool:
+    return os.path.isdir(name) and any(Path(name).rglob("*_tracks.*")) and not videos_below(name)
 
 
 def _matching(pattern: str) -> list[Path]:

@@ -21,6 +21,7 @@ from retracker.media.files import folded, open_npz, seen_from, write_text
 from retracker.media.folders import is_result
 from retracker.media.track_formats import TRACK_FORMATS, is_stored
 from retracker.study.results.inputs import is_live
+from retracker.study.results.reviewed_files import UNREVIEWED
 
 MAX_FOLDERS = 3  # above a video, whose names may become part of its results'
 UNKNOWN = "?"  # the owner of a file that no run of ours has written
@@ -49,7 +50,8 @@ def folder_in_tree(video: str, root: Path | None) -> str:
     folder = path_of(video).parent
     if root is None or is_live(video) or not folder.is_relative_to(root):
         return ""
-    return "".join(f"{part}/" for part in folder.relative_to(root).parts)
+    parts = folder.relative_to(root).parts  # beside results, one name is reserved for their earlier tracks
+    return "".join(f"{part}_/" if folded(part) == UNREVIEWED else f"{part}/" for part in parts)
 
 
 def output_names(
@@ -204,8 +206,9 @@ def result_folders(out: Path) -> list[str]:
 
 def located(file: Path) -> tuple[Path, str]:
     """Find the top folder of the results that a file is among, and the folders that lead from there to it."""
-    for out in Path(os.path.abspath(file)).parents[1:]:
-        folder = folder_in_tree(str(file), out)
+    parents = Path(os.path.abspath(file)).parents
+    for out in parents[1:]:
+        folder = f"{parents[0].relative_to(out).as_posix()}/"
         if os.path.exists(note_on(out, folder, FOLDER_NOTE)):
             return out, folder
     return file.parent, ""
