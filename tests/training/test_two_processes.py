@@ -72,6 +72,12 @@ def train_on_this_rank(directory, name, world_size, *overrides):
     torch.save((weights(trainer), per_batch), folder.with_suffix(".pt"))
 
 
+def assert_same_losses(found, expected):
+    """Of runs that round differently. Only their first step has the same weights: Adam amplifies the rest."""
+    assert found[1] == pytest.approx(expected[1], rel=0, abs=1e-5)
+    assert found == pytest.approx(expected, rel=0, abs=1e-4)
+
+
 def without_every_second_label(with_noise):
     def of(stream, sample, position):
         sample, known = with_noise(stream, sample, position), position % 2 == 0
@@ -91,10 +97,12 @@ def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp
     assert name != "joint" or "val/pose_AUC@10" in one
     losses = list(one["train/loss"].values())
     assert len(losses) == len(set(losses)) == steps  # no two steps are of the same clips
-    assert two["train/loss"] == pytest.approx(one["train/loss"], rel=0, abs=1e-5)
+    assert_same_losses(two["train/loss"], one["train/loss"])
     for tag in (tag for tag in one if tag.startswith(("train/", "val/", "norm/", "lr"))):
-        most = 1e-2 if "pose_AUC" in tag else 1e-4  # a pose from five matches amplifies their rounding
-        assert two[tag] == pytest.approx(one[tag], rel=1e-4, abs=most, nan_ok=True), tag
+        assert two[tag].keys() == one[tag].keys(), tag
+        # Once the weights differ by rounding, RANSAC may choose other matches.
+        for step in [0] if "pose_AUC" in tag else one[tag]:
+            assert two[tag][step] == pytest.approx(one[tag][step], rel=1e-4, abs=1e-4, nan_ok=True), tag
 
     results = (torch.load(tmp_path / f"{rank}.pt", weights_only=True) for rank in ("0of1", "0of2", "1of2"))
     (alone, no_exchanges), (first, exchanges), (second, _) = results
@@ -216,4 +224,4 @@ def test_graphs_and_recomputed_parts_learn_the_same_on_two_processes(long_losses
     ways = ("compile=true", "recompute.encode=3", "recompute.follow=1", "trainer.max_steps=3", NO_VALIDATION)
     spawn(train_as_graphs, 2, tmp_path, 2, *ways)
     expected = dict(list(long_losses.items())[:3])
-    assert scalars(tmp_path)["train/loss"] == pytest.approx(expected, rel=0, abs=1e-5)
+    assert_same_losses(scalars(tmp_path)["train/loss"], expected)
