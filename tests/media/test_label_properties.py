@@ -213,7 +213,7 @@ def by_learn(source, video, _folder):
 
 
 def commands_keyframes(source, video):
-    frames, args = open_frames(video), Namespace(queries=source, names=None)
+    frames, args = open_frames(video), Namespace(queries=source, names=None, rows_of=())
     return command_points.join(args, *command.chosen_queries(args, frames), frames)
 
 
