@@ -11,7 +11,7 @@ from contextlib import suppress
 from fnmatch import fnmatch
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from retracker.media.dicom import count_dicom_frames, is_dicom
 from retracker.media.folders import (
@@ -42,6 +42,7 @@ class Entries(NamedTuple):
     folders: Sequence[str] = ()
 
 
+@runtime_checkable
 class Tree(Protocol):
     """Files by their paths below a root, such as ``day1/mouse.mp4``."""
 

@@ -128,7 +128,7 @@ def shade_pixel(
 
 def sampled(
     geometry: Geometry, lighting: Lighting, frame: int, corner: Any, size: Any, dither: Real
-) -> tuple[Vector, bool]:
+) -> tuple[Vector, Any]:
     """The mean colour of a pixel's samples, and whether more are needed. Each place is shaded once."""
     focal = lighting.views[frame].focal
     colour = total = first = (ZERO, ZERO, ZERO)
