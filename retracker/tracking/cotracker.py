@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import Any
 
 import torch
 import torch.nn.functional as F
@@ -33,7 +33,7 @@ BORDER_PX = 0.5  # so far before 0 does CoTracker's first pixel begin
 class _InFloat32(nn.Module):
     """A module that follows the model which holds it to any device, but to no other type of numbers."""
 
-    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Self:
+    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Any:
         def without_cast(values: Tensor) -> Tensor:
             converted = fn(values)
             return converted if converted.dtype == values.dtype else values.to(converted.device)
