@@ -22,14 +22,15 @@ from torch import nn
 
 import retracker
 from retracker import learning
+from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.learner import labels_of
+from retracker.demo.spreading import spread_next
 from retracker.detection.detector import Detector
 from retracker.options import add_device
 from retracker.progress import write_line
 from retracker.results import TrackResult
 from retracker.results.review import DoubtfulStretch, doubtful_mask
 from retracker.shell import load_model
-from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.clips import open_clip
 from retracker.study.project.labelling import exchange
 from retracker.study.project.opened_tracks import open_tracks
@@ -37,7 +38,6 @@ from retracker.study.project.questions import Question, open_questions
 from retracker.study.project.records import Chosen
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of
-from retracker.study.project.spreading import spread_next
 
 FAR = 10  # tolerances: in matching animals, a larger error counts no more
 COLUMNS = ("after", "inputs", "right", "wrong", "questions", "added doubt")

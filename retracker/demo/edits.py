@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
+from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.requests import Json, integer, positions
 from retracker.study.errors import UserError
-from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.labelling import HIDDEN, Answer, exchange, label, take_back
 from retracker.study.project.points import checked_name
 from retracker.study.project.records import Chosen

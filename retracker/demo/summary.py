@@ -15,6 +15,7 @@ from starlette.routing import Route
 
 from retracker.demo.cameras import Cameras
 from retracker.demo.requests import Json, json_body, query_numbers
+from retracker.demo.spreading import waiting_points
 from retracker.demo.workspace import Workspace
 from retracker.media.files import fingerprint
 from retracker.media.labels.records import listed
@@ -22,7 +23,6 @@ from retracker.media.track_files import frame_numbers
 from retracker.media.video import read_frames
 from retracker.study.errors import NotFound, UserError, naming
 from retracker.study.project.session import Session
-from retracker.study.project.spreading import waiting_points
 from retracker.study.setup.entries import setup_entries, zone_entries
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.setups import NO_SETUP, Setup, taking

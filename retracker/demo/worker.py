@@ -14,6 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from retracker.demo.spreading import spread_next, waiting_points
 from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
@@ -22,7 +23,6 @@ from retracker.study.errors import Conflict, UserError, naming
 from retracker.study.project.job import Job
 from retracker.study.project.points import NO_ENTRIES, TRACK, TRACK_FIELDS, Segment, entries_of
 from retracker.study.project.session import Session
-from retracker.study.project.spreading import spread_next, waiting_points
 from retracker.tracking.driver import Activity, Driver, Step
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker

@@ -9,9 +9,10 @@ import pytest
 import torch
 from test_demo_answers import PLACES, T, asked, hide_nose, opened, result, tracker, tracks_of, video  # noqa: F401
 
+from retracker.demo.answers import approve, approve_touch, hide
+from retracker.demo.spreading import spread_next
 from retracker.results.review import APPROVED, DISMISSED, doubtful_mask
 from retracker.study.project import labelling
-from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.clips import open_clip
 from retracker.study.project.detector import Exchange, exchanges_of, followed_orders
 from retracker.study.project.intervals import Interval
@@ -21,7 +22,6 @@ from retracker.study.project.project_file import Project, write_project
 from retracker.study.project.records import Chosen
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
-from retracker.study.project.spreading import spread_next
 
 # ruff: noqa: F811 -- the fixtures are arguments, too
 

@@ -9,20 +9,20 @@ import pytest
 import torch
 
 import retracker
+from retracker.demo import spreading
+from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.curves import curves_json
+from retracker.demo.spreading import spread_next
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
 from retracker.detection.spreading import REACH
 from retracker.media.video import read_video, write_video
 from retracker.results import TrackResult
 from retracker.results.review import doubtful_mask
-from retracker.study.project import spreading
-from retracker.study.project.answers import approve, approve_touch, hide
 from retracker.study.project.clips import open_clip
 from retracker.study.project.opened_tracks import open_tracks
 from retracker.study.project.questions import open_questions
 from retracker.study.project.session import Session
 from retracker.study.project.session_results import result_of
-from retracker.study.project.spreading import spread_next
 
 T = 40
 PLACES = [[30.0, 30.0], [30.0, 60.0], [90.0, 30.0], [90.0, 60.0]]
