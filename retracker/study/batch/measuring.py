@@ -8,7 +8,9 @@ from typing import Any
 import torch
 
 from retracker import shell
-from retracker.media.units import (
+from retracker.options import USE_A_POINT
+from retracker.results.measuring import Measurement, measure
+from retracker.results.units import (
     Axes,
     Scale,
     angle_points,
@@ -16,8 +18,6 @@ from retracker.media.units import (
     point_index,
     with_fixed_points,
 )
-from retracker.options import USE_A_POINT
-from retracker.results.measuring import Measurement, measure
 from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.options import TrackOptions

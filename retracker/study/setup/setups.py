@@ -6,7 +6,7 @@ from math import hypot
 from os import PathLike
 
 from retracker.media.timing import check_fps
-from retracker.media.units import Axes, Scale, checked_smoothing
+from retracker.results.units import Axes, Scale, checked_smoothing
 from retracker.study.setup.placements import IDENTITY, UNPLACED, Finding, Placement, Similarity
 from retracker.study.setup.rules import (
     Rest,

@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.media.units import (
+from retracker.results.units import (
     DISTANCE,
     OF_ANGLES,
     OF_GROUPS,
