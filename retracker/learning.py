@@ -28,9 +28,7 @@ from retracker.detection.labels.frames import LabelledFrames
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.lessons import Lesson, edges_of, lessons_of, with_habits
 from retracker.detection.overview import Overview, lines_of, sheet_of
-from retracker.detection.run import PICTURE as PICTURE
-from retracker.detection.run import Listener as Listener
-from retracker.detection.run import Run, remove_checkpoints
+from retracker.detection.run import Listener, Run, remove_checkpoints
 from retracker.devices import best_device, device_of
 from retracker.launch.folders import claim
 from retracker.media.files import write_text

@@ -8,6 +8,7 @@ last two, resume=auto continues from the newest checkpoint.
 import sys
 
 from retracker.__main__ import main as run_command_line
+from retracker.detection.run import Listener
 
 if __name__ == "__main__":  # checks the arguments before the imports below, which take seconds
     sys.exit(run_command_line(["train", *sys.argv[1:]]))
@@ -495,7 +496,7 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
         raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
     set_up_process(cfg)
     note_phase("learning the detector")
-    listener = learning.Listener(say=say, inform=say, show=print_overview)
+    listener = Listener(say=say, inform=say, show=print_overview)
     try:
         detector, folder = learning.learn_in(None, [], None, None, listener, arguments)
     except InterruptedError:

@@ -31,8 +31,8 @@ BOXES = {
 HEIGHTS = {name: height for height, names in enumerate(BOXES.values()) for name in names.split()}
 # Tracking, as through torch.hub, works without the libraries of training.
 LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEIGHTS["data"])
-# Files that belong to a higher box than their folder.
-GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"]}
+# Files that belong to another box than their folder. Programs outside import safe_pickle from there.
+GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"], "data/safe_pickle.py": HEIGHTS["media"]}
 LAZY = {"retracker", "retracker.__main__"}  # they import the others only on demand
 FORWARDS = {"retracker.media.track_files": "retracker.results"}  # on demand, for ``read_tracks`` alone
 STUDY = ("errors", "setup", "results", "project", "batch", "table")  # each imports only from those before it
@@ -68,7 +68,9 @@ def height_of(name):
     top, _, rest = name.partition(".")
     if top != "retracker":
         return LIBRARY_HEIGHTS.get(top, 0)
-    return HEIGHTS.get(rest.partition(".")[0], HEIGHTS["__init__"])
+    return GUESTS.get(f"{rest.replace('.', '/')}.py") or HEIGHTS.get(
+        rest.partition(".")[0], HEIGHTS["__init__"]
+    )
 
 
 def upward_imports(file, source):

@@ -8,6 +8,7 @@ from retracker import learning, shell
 from retracker.configuration import MISTAKES, one_line
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.overview import Overview
+from retracker.detection.run import PICTURE, Listener
 from retracker.host import STOPPED
 from retracker.shell import say
 from retracker.study.batch.tables import parse_names
@@ -27,7 +28,7 @@ def run(args: Namespace) -> int:
         overrides.append(learning.landmarks_override(names))
 
     with shell.interruptible() as stop, shell.share_bar("learning") as progress:
-        listener = learning.Listener(
+        listener = Listener(
             say=say,
             show=print_overview,
             inform=say,
@@ -81,6 +82,6 @@ def print_report(detector: Detector, folder: Path, file: Path, *, has_earlier: b
         say(detector.report.caveat)
         if has_earlier:
             say("Proposed points that you did not move make these errors look smaller than they are.")
-        say(f"image (rings: labels, dots: found): {folder / learning.PICTURE}")
+        say(f"image (rings: labels, dots: found): {folder / PICTURE}")
     say(f"curves: tensorboard --logdir {shlex.quote(str(folder))}")
     say(f"wrote {file}; to use it: retracker track VIDEO --queries {shlex.quote(str(file))}")

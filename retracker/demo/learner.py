@@ -153,7 +153,8 @@ class Learner:
 
     def _learn(self, labels: list[Label], earlier: Detector | None, name: str) -> None:
         learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
-        listener = learning.Listener(
+        run = importlib.import_module("retracker.detection.run")
+        listener = run.Listener(
             say=lambda remark: self._remarks.append(self._without_folders(remark)),
             show=lambda overview: setattr(self, "overview", overview),
             progress=lambda share: setattr(self, "_share", share),
@@ -169,7 +170,7 @@ class Learner:
             if not isinstance(error, ValueError | InterruptedError):
                 traceback.print_exception(error)
             raise
-        picture = folder / learning.PICTURE
+        picture = folder / run.PICTURE
         with self._lock:
             self._take(detector, name, picture if picture.exists() else None)
 

@@ -10,8 +10,7 @@ from typing import Any
 def _join_deeplabcut(manager: Any, activated: set[str]) -> None:
     """Enter ReTracker into napari-deeplabcut's list of trackers, just before its first widget opens."""
     if "napari-deeplabcut" in activated and not manager.is_disabled("retracker"):
-        with suppress(ImportError):  # versions before 0.4 track nothing
-            importlib.import_module("retracker.napari.deeplabcut")
+        importlib.import_module("retracker.napari.deeplabcut")
 
 
 def _load_triton(activated: set[str]) -> None:

@@ -21,6 +21,7 @@ from qtpy.QtWidgets import QLabel, QScrollArea
 from retracker import learning
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.proposals import propose
+from retracker.detection.run import PICTURE, Listener
 from retracker.media.labels.records import Edges, Label
 from retracker.napari.detecting import table_of_detections, with_labels
 from retracker.napari.labels import labels_by_people, skeleton_of, source_of
@@ -147,12 +148,12 @@ class LearnPoints(Panel):
         def progress(share: float) -> None:
             self._messages.progress.emit(round(100 * share), 100, "Learning ...")
 
-        listener = learning.Listener(say=self._messages.remark.emit, progress=progress, stop=self._halted)
+        listener = Listener(say=self._messages.remark.emit, progress=progress, stop=self._halted)
         together = [label for of_layer in labels.values() for label in of_layer]
         overrides = [*learning.device_overrides("auto"), learning.landmarks_override([]), *self.overrides]
         start = earlier.detector if earlier else None
         detector, folder = learning.learn_in(self._scratch, together, None, start, listener, overrides)
-        picture = None if detector.report is None else folder / learning.PICTURE
+        picture = None if detector.report is None else folder / PICTURE
         parts = {part for _, part in detector.points}
         detector = replace(detector, edges=tuple(filter(parts.issuperset, edges)) or detector.edges)
         return Learnt(detector=detector, labels=labels, picture=picture)

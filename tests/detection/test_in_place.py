@@ -23,6 +23,7 @@ from retracker.detection.earlier import NEW, adapted_body
 from retracker.detection.lessons import with_habits
 from retracker.detection.postures import Postures, learn_postures
 from retracker.detection.report import Report
+from retracker.detection.run import Listener
 
 LIMITS = CropLimits(max_pixels=40000, min_length=64, margin=0.15)
 LEVER = rendered_tasks.filmed(rendered_tasks.lever, range(0, 400, 20)).points
@@ -249,7 +250,7 @@ def test_a_second_round_that_began_in_the_full_crop_ends_in_it(learn_imprecisely
 @pytest.fixture(scope="module")
 def lessons(file, tmp_path_factory):
     folder = tmp_path_factory.mktemp("planned")
-    return learning.planned(folder, file.parent, None, None, learning.Listener(say=print), QUICK).lessons
+    return learning.planned(folder, file.parent, None, None, Listener(say=print), QUICK).lessons
 
 
 @pytest.fixture(scope="module")

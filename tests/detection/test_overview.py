@@ -11,6 +11,7 @@ from retracker import Label, StoredVideo, learning
 from retracker.__main__ import main
 from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels.reading import read_labelled_frames
+from retracker.detection.run import Listener
 from retracker.media.image import read_image, write_image
 from retracker.media.video import write_video
 
@@ -40,7 +41,7 @@ def in_arena(t):
 def planned(labels, folder, *overrides):
     """The overview, and the remarks."""
     overviews, remarks = [], []
-    listener = learning.Listener(say=remarks.append, show=overviews.append)
+    listener = Listener(say=remarks.append, show=overviews.append)
     learning.planned(folder, labels, None, None, listener, overrides)
     return overviews[0], " ".join(remarks)
 
@@ -202,7 +203,7 @@ def test_a_dry_run_shows_what_was_understood_and_learns_nothing(table, capsys):
 
 
 def test_a_folder_in_which_a_detector_is_being_learnt_is_refused(tmp_path, monkeypatch):
-    request = tmp_path, labels_of(mouse), None, None, learning.Listener(say=print), []
+    request = tmp_path, labels_of(mouse), None, None, Listener(say=print), []
     monkeypatch.setattr(learning, "from_lessons", lambda *_: learning.planned(*request))  # the second command
     with pytest.raises(ValueError, match="another run is using this folder"):
         learning.learn_in(*request)
@@ -211,9 +212,7 @@ def test_a_folder_in_which_a_detector_is_being_learnt_is_refused(tmp_path, monke
 def test_a_table_corrects_the_labels_in_memory_before_it(table, tmp_path):
     Path("fix.csv").write_text("t,x,y,name\n0,70,62,nose\n")
     first = [one._replace(video=StoredVideo.of(Path(table).with_suffix(".mp4"))) for one in labels_of(mouse)]
-    plan = learning.planned(
-        tmp_path, [*first, "fix.csv"], "arena.mp4", None, learning.Listener(say=print), []
-    )
+    plan = learning.planned(tmp_path, [*first, "fix.csv"], "arena.mp4", None, Listener(say=print), [])
     assert plan.lessons[0].labels.frames[0].points[0, 0].tolist() == [70, 62]
 
 

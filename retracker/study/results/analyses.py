@@ -15,6 +15,7 @@ from retracker.media.cropping import with_frame_size
 from retracker.media.folders import is_video
 from retracker.media.labels import deeplabcut_predictions, sleap_predictions
 from retracker.media.labels.containers import hdf5_names
+from retracker.media.labels.deeplabcut_metadata import SCORER, Metadata, Pickles
 from retracker.media.labels.formats import deeplabcut, sleap
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import are_several, point_name
@@ -25,7 +26,6 @@ from retracker.media.resizing import Size, format_size
 from retracker.media.track_files import holds_tracks
 from retracker.media.video import VideoInfo, count_frames, probe
 from retracker.results import TrackResult
-from retracker.study.results.deeplabcut_metadata import SCORER, Metadata, Pickles
 from retracker.study.results.slots import check_slots
 
 # Of every position that passes the cut-off. Its own likelihood would meet the review's thresholds as a second
