@@ -42,6 +42,7 @@ setup(
         "numpy>=2.3.2",
         "omegaconf>=2.3",
         "opencv-python-headless>=4.13",
+        "openexr>=3.5.2",
         "pillow>=11.3",
         "psutil>=6",
         "pytorch-lightning>=2.6,<2.7",  # training/loops.py overrides its private loops
@@ -65,7 +66,6 @@ setup(
             "onnx>=1.20",
             "onnxruntime>=1.24.1",
             "onnxscript>=0.5",
-            "openexr>=3.5.2",
             "playwright>=1.55",
             # It has no wheel for Linux on Arm.
             "poselib>=2.0.4; sys_platform != 'linux' or platform_machine == 'x86_64'",
@@ -97,7 +97,6 @@ setup(
         "dicom": ["pydicom>=3"],
         "docs": DOCS,
         "export": ["onnx>=1.20", "onnxruntime>=1.24.1", "onnxscript>=0.5"],
-        "exr": ["openexr>=3.5.2"],
         "fiji": ["roifile>=2024.9.15"],
         "flash": [],  # attention=flash is torch's own kernel
         "movi": ["tensorflow>=2.22", "tensorflow-datasets>=4.9"],

@@ -1,8 +1,6 @@
-"""Images as compositors get them: DPX through FFmpeg, and EXR through OpenEXR if that is installed."""
+"""Images as compositors get them: DPX through FFmpeg, and EXR through OpenEXR."""
 
 import importlib
-import importlib.util
-import warnings
 from fractions import Fraction
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -35,14 +33,8 @@ def is_plate(path: Path) -> bool:
 
 def read_plate(path: Path) -> Plate:
     """Read an EXR's display window, or a DPX. Raises ValueError if it is damaged."""
-    codec = _codec(path)
-    assert codec is not None, path
-    if codec == "exr":
-        if importlib.util.find_spec("OpenEXR") is not None:
-            return _read_with_openexr(path)
-        risk = "an EXR frame that is cut off, or whose display window is shifted, is misread without notice"
-        warnings.warn(f"{path.parent}: without OpenEXR, {risk} (pip install 'retracker[exr]')", stacklevel=1)
-    return _read_with_ffmpeg(path, codec)
+    # FFmpeg reads EXR, too, but notices neither a missing end nor a shifted display window.
+    return _read_exr(path) if _codec(path) == "exr" else _read_dpx(path)
 
 
 def displayed(light: Float[np.ndarray, "..."]) -> Float[np.ndarray, "..."]:
@@ -58,7 +50,7 @@ def _codec(path: Path) -> str | None:
         return CODECS.get(file.read(4))
 
 
-def _read_with_openexr(path: Path) -> Plate:
+def _read_exr(path: Path) -> Plate:
     part = _first_part(path)
     channels = {name.upper(): channel.pixels for name, channel in part.channels.items()}
     names = next((names for names in COLOUR_CHANNELS if channels.keys() >= set(names)), None)
@@ -91,30 +83,15 @@ def _first_part(path: Path) -> Any:
     return parts[0]
 
 
-def _read_with_ffmpeg(path: Path, codec: str) -> Plate:
-    decoder = av.CodecContext.create(codec, "r")
+def _read_dpx(path: Path) -> Plate:
+    decoder = av.CodecContext.create("dpx", "r")
     assert isinstance(decoder, av.VideoCodecContext)
     decoder.thread_count = 1
     try:
         [frame] = decoder.decode(av.Packet(path.read_bytes()))
     except (av.error.FFmpegError, ValueError) as error:
         cause = "it is damaged, or has a compression or channels that are not read; save it as TIFF"
-        raise ValueError(f"{path}: cannot be read as {codec.upper()} ({cause})") from error
+        raise ValueError(f"{path}: cannot be read as DPX ({cause})") from error
     stated = decoder.sample_aspect_ratio
     aspect = Fraction(stated.numerator, stated.denominator) if stated else Fraction(1)
-    if codec == "exr":
-        return Plate(displayed(_light(frame)), aspect)
     return Plate((deep_pixels if is_deep(frame.format) else rgb_pixels)(frame, VideoReformatter()), aspect)
-
-
-def _light(frame: av.VideoFrame) -> Float[np.ndarray, "H W *C"]:
-    """Read the planes themselves, since FFmpeg's conversions clip at 1."""
-    form = frame.format
-    if "f16" not in form.name and "f32" not in form.name:  # whole numbers
-        return deep_pixels(frame, VideoReformatter()).astype(np.float32) / np.iinfo(np.uint16).max
-    dtype = np.dtype(f"{'>' if form.is_big_endian else '<'}f{form.components[0].bits // 8}")
-    planes = [np.frombuffer(memoryview(plane), dtype).reshape(frame.height, -1) for plane in frame.planes]
-    if len(form.components) < 3:  # alpha lies between the greys
-        return planes[0][:, :: len(form.components)][:, : frame.width].astype(np.float32)
-    green, blue, red, *_ = (plane[:, : frame.width] for plane in planes)
-    return np.stack([red, green, blue], axis=-1, dtype=np.float32)

@@ -1,10 +1,10 @@
 """Folders of EXR and DPX frames are videos, and linear light is seen as a screen shows it."""
 
-import sys
 from fractions import Fraction
 
 import av
 import numpy as np
+import OpenEXR
 import pytest
 import torch
 from camera_files import FRAMES, write_stream
@@ -30,8 +30,7 @@ def write_plate(path, pixels, given, stored=None, aspect=1, **options):
 
 
 def write_exr(path, channels, **header):
-    openexr = pytest.importorskip("OpenEXR")
-    openexr.File(header, {name: np.array(values) for name, values in channels.items()}).write(str(path))
+    OpenEXR.File(header, {name: np.array(values) for name, values in channels.items()}).write(str(path))
     return path
 
 
@@ -89,7 +88,6 @@ def test_a_damaged_frame_is_named(tmp_path, name):
 @pytest.mark.parametrize("name", ["floats", "half floats"])
 @pytest.mark.parametrize("is_padded", [False, True])
 def test_an_exr_frame_that_is_cut_off_is_named(tmp_path, name, is_padded):
-    pytest.importorskip("OpenEXR")
     _, frames, given, _, options = PLATES[name]
     paths = [write_plate(tmp_path / f"{t}.exr", frames[t], given, **options) for t in range(3)]
     content = paths[1].read_bytes()
@@ -116,16 +114,6 @@ def test_an_exr_frame_is_its_display_window(tmp_path, data_start, display_start)
 def test_an_exr_without_colours_is_refused_with_its_channels(tmp_path):
     with pytest.raises(ValueError, match=r"a\.exr: expected .* got depth\.Z"):
         read_image(write_exr(tmp_path / "a.exr", {"depth.Z": LIGHT[0, ..., 0]}))
-
-
-@pytest.mark.parametrize("name", ["half floats", "alpha", "grey"])
-def test_without_openexr_the_frame_is_the_same_and_the_extra_is_named(tmp_path, monkeypatch, name):
-    _, frames, given, _, options = PLATES[name]
-    path = write_plate(tmp_path / "a.exr", frames[0], given, aspect=2, **options)
-    expected = pixels(path)
-    monkeypatch.setitem(sys.modules, "OpenEXR", None)
-    with pytest.warns(UserWarning, match=r"retracker\[exr\]"):
-        assert np.array_equal(pixels(path), expected) and open_frames(path).pixel_aspect == 2
 
 
 @pytest.mark.parametrize("aspect", [Fraction(1), Fraction(2), Fraction(10, 11)])
