@@ -19,13 +19,14 @@ class OneLineParser(argparse.ArgumentParser):
     """Reports errors in one line, without the usage text; its description is printed as written.
 
     Every option of ``type=float`` takes a decimal comma. Those whose metavar lists coordinates, such as X,Y,
-    cannot, and say so.
+    cannot, and say so. An option that is given twice with different values is refused.
     """
 
     def __init__(self, **options: Any) -> None:
         options.setdefault("formatter_class", argparse.RawDescriptionHelpFormatter)
         super().__init__(**options)
         self.register("type", float, decimal)
+        self.register("action", None, OnlyOnce)
         self._negative_number_matcher = re.compile(r"-[.,]?\d")  # -12,5 is a value, not an option
 
     def _get_value(self, action: argparse.Action, arg_string: str) -> Any:
@@ -54,7 +55,11 @@ class OnlyOnce(argparse.Action):
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: Any = None
     ) -> None:
         if self.given not in (None, values):
-            parser.error(f"{option} is given twice, as {self.given} and as {values}; give it once")
+            first, second = (
+                " ".join(map(str, value)) if isinstance(value, list) else value
+                for value in (self.given, values)
+            )
+            parser.error(f"{option} is given twice, as {first} and as {second}; give it once")
         self.given = values
         setattr(namespace, self.dest, values)
 

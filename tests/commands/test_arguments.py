@@ -109,3 +109,24 @@ def test_a_configuration_is_shown_as_hydra_shows_it(name, options, keys):
         compose_config(name, [*options, "seed=7"])
     shown = OmegaConf.create(str(asked.value))
     assert keys <= set(shown) and shown.get("seed", 7) == 7
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("measure a.npz --fps 30 --fps 60", "--fps is given twice, as 30.0 and as 60.0"),
+        ("match a.jpg b.jpg --stitch c.jpg d.jpg --stitch e.jpg", "twice, as c.jpg d.jpg and as e.jpg"),
+        ("learn project --landmarks a --landmarks b", "--landmarks is given twice"),
+        ("self-train label videos --out a --out b", "--out is given twice"),
+    ],
+)
+def test_every_command_refuses_a_second_value_of_an_option(capsys, line, message):
+    command, *words = line.split()
+    with pytest.raises(SystemExit):
+        arguments.PARSE[command](words)
+    assert message in capsys.readouterr().err
+
+
+def test_an_option_may_be_repeated_with_its_value_or_if_it_collects_values():
+    parsed = arguments.PARSE["measure"]("a.npz --fps 30 --fps 30 --distance a,b --distance b,c".split())
+    assert (parsed.fps, parsed.distance) == (30, ["a,b", "b,c"])

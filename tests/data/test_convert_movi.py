@@ -148,7 +148,8 @@ def convert(monkeypatch, tmp_path):
 
     def run(module, *options):
         monkeypatch.setitem(sys.modules, "tensorflow_datasets", module)
-        words = ["movi/64x64", str(tmp_path), "--source", "bucket", "--points", "60", *options]
+        source = [] if "--source" in options else ["--source", "bucket"]
+        words = ["movi/64x64", str(tmp_path), *source, "--points", "60", *options]
         return main(["data", "prepare", "movi", *words])
 
     return run

@@ -50,8 +50,8 @@ def tree(tmp_path):
     return root
 
 
-def run(root, *options):
-    words = [str(root), "--out", str(root.parent / "index"), "--smallest-depth", "0", *options]
+def run(root, *options, smallest_depth="0"):
+    words = [str(root), "--out", str(root.parent / "index"), "--smallest-depth", smallest_depth, *options]
     return main(["data", "prepare", "megadepth", *words])
 
 
@@ -86,7 +86,7 @@ def test_depth_may_lie_where_glue_factory_has_it(tree):
 
 
 def test_small_depth_files_are_no_depth(tree):
-    assert run(tree, "--smallest-depth", "1000000") == 0
+    assert run(tree, smallest_depth="1000000") == 0
     assert list((tree.parent / "index").rglob("*.npz")) == []
     assert (tree.parent / "index/trainvaltest_list/train_list.txt").read_text() == ""
 

@@ -30,7 +30,9 @@ def films(tmp_path):
 
 
 def label(films, *words):
-    return main(["self-train", "label", str(films), "--out", str(films.parent / "out"), *SMALL, *words])
+    given = {word.partition("=")[0] for word in words}
+    small = [word for word in SMALL if word.partition("=")[0] not in given]
+    return main(["self-train", "label", str(films), "--out", str(films.parent / "out"), *small, *words])
 
 
 def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, monkeypatch):

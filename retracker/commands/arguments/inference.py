@@ -6,7 +6,7 @@ from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.options import OneLineParser, OnlyOnce, add_device, frame_rate, positive
+from retracker.options import OneLineParser, add_device, frame_rate, positive
 from retracker.study.batch.options import DEFAULT_GRID, DEFAULT_SPACING
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
@@ -137,7 +137,6 @@ def _add_jobs(parser: OneLineParser) -> None:
 
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker track", usage="%(prog)s VIDEO ... [options]", description=TRACK)
-    parser.register("action", None, OnlyOnce)
     add = parser.add_argument
     videos = "a video, a folder or pattern of frames or videos, a camera's number, a URL"
     add("video", nargs="+", help=f"{videos}; sample: a packaged clip")

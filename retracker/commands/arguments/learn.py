@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.options import OneLineParser, OnlyOnce, positive
+from retracker.options import OneLineParser, positive
 
 LEARN = """Learn to find the named points of a few labelled frames in any video like theirs.
 
@@ -38,7 +38,7 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--video", type=Path, action="append", help=videos)
     add("--from", dest="earlier", type=Path, metavar="FILE", help="a detector to go on from")
     landmarks = "points that belong to no animal, as a,b, or none (default: those that stay while it moves)"
-    add("--landmarks", action=OnlyOnce, metavar="NAMES", help=landmarks)
+    add("--landmarks", metavar="NAMES", help=landmarks)
     skipped = "what the parts are that you have left empty in a labelled frame (default: hidden)"
     add("--skipped", choices=("hidden", "unknown"), help=skipped)
     add("--dry-run", action="store_true", help="stop after showing what was understood of the labels")
