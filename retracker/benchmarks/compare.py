@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count, takewhile
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 import numpy as np
@@ -15,6 +16,7 @@ from retracker.benchmarks.causes import Cause, Counts, num_positions
 from retracker.benchmarks.pose import error_key
 from retracker.benchmarks.protocol import Column, Scores
 from retracker.benchmarks.runner import strict_json
+from retracker.benchmarks.tapvid import FOUR_ORIENTATIONS
 from retracker.media.files import existing_file
 from retracker.metrics.pose import BIN
 
@@ -83,7 +85,22 @@ def read_run(path: Path, method: str | None) -> Run:
     items = {name: as_floats(scores) for name, scores in methods[method]["items"].items()}
     diagnoses = methods[method].get("diagnosis", {}).get("items", {})
     causes = {name: diagnosis["positions"] for name, diagnosis in diagnoses.items()}
+    if FOUR_ORIENTATIONS in content["protocol"].get("input", ""):
+        items, causes = _by_video(items, fmean), _by_video(causes, sum)
     return Run(path, content, method, items, as_floats(methods[method]["means"]["all"]), causes)
+
+
+def _by_video[T](
+    items: Mapping[str, Mapping[str, T]], combine: Callable[[list[T]], T]
+) -> dict[str, dict[str, T]]:
+    """One item for all orientations of a video. They err alike, so they are no independent samples."""
+    videos: dict[str, list[Mapping[str, T]]] = {}
+    for name, values in items.items():
+        videos.setdefault(name.rpartition("/")[0], []).append(values)
+    return {
+        video: {key: combine([copy[key] for copy in copies]) for key in copies[0]}
+        for video, copies in videos.items()
+    }
 
 
 def check_comparable(a: Run, b: Run, *, force: bool = False) -> None:

@@ -34,6 +34,7 @@ from retracker.types import Queries, VideoSample
 from retracker.visualize.panels import spread_evenly
 
 FAR = 1.5  # frame sizes from the frame's centre: twice as far as any annotation lies
+FOUR_ORIENTATIONS = ", four orientations"  # in a protocol's input; items are then named video/orientation
 PUBLIC = {  # title, number of videos and files of each set as it was published
     "davis": ("TAP-Vid DAVIS", 30, ["tapvid_davis.pkl"]),
     "rgb_stacking": ("TAP-Vid RGB-Stacking", 50, ["tapvid_rgb_stacking.pkl"]),
@@ -147,8 +148,8 @@ class TapVidBenchmark(ResizedBenchmark):
         self.variants = len(ORIENTATIONS)
         self.selected *= self.variants
         self.groups = self.orientations
-        self.title += ", four orientations"
-        self.protocol["input"] += ", four orientations"
+        self.title += FOUR_ORIENTATIONS
+        self.protocol["input"] += FOUR_ORIENTATIONS
         self.protocol["category"] = "four orientations: not to be compared with published results"
 
     def read(self, index: int) -> VideoSample:

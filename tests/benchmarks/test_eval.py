@@ -16,6 +16,7 @@ from layouts.tapvid import as_video, write_davis
 from layouts.truth import rendered
 from torch.multiprocessing import ProcessExitedException, start_processes
 
+from retracker.benchmarks.compare import read_run
 from retracker.benchmarks.methods import choices
 from retracker.benchmarks.runner import Evaluation
 from retracker.configuration import compose_config
@@ -133,6 +134,14 @@ def test_a_limit_keeps_all_four_orientations_of_its_videos(quickly, tmp_path):
     (scores,) = json.loads((tmp_path / "results.json").read_text())["contestants"].values()
     videos = [item.split("/")[0] for item in scores["items"]]
     assert videos == videos[:1] * 4
+
+
+def test_compare_takes_the_four_orientations_of_a_video_for_one_item(quickly, tmp_path):
+    assert quickly("benchmark.four_orientations=true", "baselines=[]", f"paths.output_dir={tmp_path}") == 0
+    run = read_run(tmp_path, None)
+    (scores,) = run.items.values()
+    ranked_by = run.content["ranked_by"]
+    assert scores[ranked_by] == pytest.approx(run.means[ranked_by])
 
 
 def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(quickly, tmp_path, capsys):
