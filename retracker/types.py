@@ -380,10 +380,19 @@ class VideoTracks(Tracks):
     images: tuple[str, ...] | None = None  # of a video of image files: the path of each frame, by its number
     checksums: tuple[str, ...] | None = None  # of those files; "" for one that was not tracked
     is_stills: bool = False  # the images have nothing to do with each other
+    settled: Bool[Tensor, "T N"] | None = None  # by a person's answer in a nearby frame; None: nowhere
 
     def __post_init__(self) -> None:
         super().__post_init__()
         object.__setattr__(self, "parts", current_parts(self.parts, self.names, self.individuals))
+        # Programs select frames and points with ``replace``, and need not know of these marks.
+        if self.settled is not None and self.settled.shape != self.visible.shape:
+            object.__setattr__(self, "settled", None)
+
+    @property
+    def is_settled(self) -> Bool[Tensor, "T N"]:
+        """``settled``, also if there is none."""
+        return torch.zeros_like(self.visible) if self.settled is None else self.settled
 
     @property
     def labels(self) -> list[str]:

@@ -6,11 +6,11 @@ from dataclasses import replace
 import numpy as np
 
 from retracker.detection.spreading import REACH
-from retracker.results.review import APPROVED, UNSURE
+from retracker.results.review import UNSURE
 from retracker.study.errors import Conflict
 from retracker.study.project.clips import SessionClip
 from retracker.study.project.intervals import Interval
-from retracker.study.project.points import Anchor, Kind, Point, Predicted
+from retracker.study.project.points import Anchor, Kind, Point, Predicted, placed_entry
 from retracker.study.project.session import Session
 
 
@@ -71,7 +71,7 @@ def _approved(point: Point, anchor: Anchor, stretch: range) -> Point:
         return point.corrected(anchor)  # a point that was lost is tracked again from here
     labelled = point.corrected(anchor) if point.kind is Kind.DETECTED else _with_anchor(point, anchor)
     # The tracker must not move what the user has called right.
-    labelled.track[t] = (anchor.x, anchor.y), True, 1.0, True, not is_shown
+    labelled.track[t] = placed_entry(anchor.x, anchor.y, is_stale=not is_shown)
     if not stretch or stretch == range(t, t + 1):
         return labelled
     answered = labelled.answered.with_right([Interval(stretch[0], stretch[-1], t)], shown)
@@ -85,7 +85,7 @@ def _hidden_around(point: Point, t: int, stretch: range) -> Interval:
     them, and has proved wrong, do ``REACH`` of them on each side go with it.
     """
     shown = point.shown
-    is_settled = shown["confidence"] == np.float32(APPROVED)  # by a correction, since the question was asked
+    is_settled = shown["settled"] & shown["visible"]  # by a correction, since the question was asked
     is_settled[[anchor.t for anchor in point.anchors]] = True
     is_confident = shown["visible"] & (shown["confidence"] >= UNSURE)
     reach = REACH if is_confident[t] else 0

@@ -11,8 +11,9 @@ from retracker.detection.body import Size, as_complex, as_xy
 from retracker.detection.keyframes import Offers, corrected, credible, offers
 from retracker.detection.spreading import REACH, spread
 from retracker.media.agreement import same_place_px
+from retracker.media.settled import APPROVED
 from retracker.media.sources import VideoFile
-from retracker.results.review import APPROVED, UNSURE
+from retracker.results.review import UNSURE
 from retracker.study.project.clips import SessionClip
 from retracker.study.project.points import Anchor, Point
 from retracker.study.project.session import Session
@@ -75,20 +76,20 @@ def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Siz
     before[t] = complex(*point.replaced.get(t, UNKNOWN))
     rows = np.s_[frames.start : frames.stop, None, None]  # T A P
     found = before[rows], shown["confidence"][rows]
-    positions, confidence = corrected(found, credible(offered, found, size), size)
+    (positions, _), settled = corrected(found, credible(offered, found, size), size)
 
     answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
     is_free = track["known"][rows] & ~np.isin(np.array(frames), answered)[:, None, None]
-    changes = is_free & (confidence == APPROVED) & ((confidence != found[1]) | (positions != found[0]))
+    changes = is_free & settled
     near = track[rows]  # a view
     near["tracks"][changes] = as_xy(positions)[changes]
     near["confidence"][changes] = APPROVED
-    near["visible"][changes] = True
+    near["visible"][changes] = near["settled"][changes] = True
 
     point = replace(point, track=track, detected=point.unlabelled)
     shown = point.shown
     is_refuted = _continues_error(before, as_complex(shown["tracks"]), size)
-    is_refuted &= shown["visible"] & (shown["confidence"] != np.float32(APPROVED))
+    is_refuted &= shown["visible"] & ~shown["settled"]
     is_refuted[answered] = False
     track["confidence"][is_refuted] = track["confidence"][is_refuted].clip(max=UNSURE / 2)
     return point

@@ -264,8 +264,10 @@ class Detector(Finder):
         ]
         keyframes = self.keyframes[self.keyframes[:, 1] < len(tracks[0].tracks)].double()
         order = np.argsort(self._columns).tolist()
-        return TrackResult(
-            **vars(joined(tracks, dim=1).map(lambda values: values[:, order])),
+        result = TrackResult(**vars(joined(tracks, dim=1).map(lambda values: values[:, order])))
+        return replace(
+            result,
+            settled=result.settled if result.is_settled.any() else None,
             names=self.names,
             size=source.size(),
             keyframes=keyframes if len(keyframes) else None,
@@ -354,7 +356,7 @@ class Detector(Finder):
             offered = credible(offered, (points, confidence), size)
             guided = self._positions(with_offers(candidates, offered))
             points, confidence = where_moved((points, confidence), guided, offered, size)
-        points, confidence = corrected((points, confidence.clip(LEAST, MOST)), offered, size)
+        (points, confidence), settled = corrected((points, confidence.clip(LEAST, MOST)), offered, size)
         shape = len(points), self.num_animals * len(self.parts)
         points, confidence = points.reshape(shape), confidence.reshape(shape)
 
@@ -366,7 +368,13 @@ class Detector(Finder):
         has_left = away(points.reshape(offered.wins.shape), visible.numpy(), margin, size)
         is_lost = (is_inside | (sureness == LEAST)) & ~torch.from_numpy(has_left)
         reason = torch.where(visible, Reason.VISIBLE, torch.where(is_lost, Reason.LOST, Reason.OUTSIDE))
-        return Tracks(tracks=tracks, visible=visible, confidence=sureness, reason=reason.to(torch.uint8))
+        return VideoTracks(
+            tracks=tracks,
+            visible=visible,
+            confidence=sureness,
+            reason=reason.to(torch.uint8),
+            settled=visible & torch.from_numpy(settled.reshape(shape)),
+        )
 
     def _positions(self, candidates: Candidates) -> Positions:
         found = decode(candidates, self.skeleton, self.settings.decoding)

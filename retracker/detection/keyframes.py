@@ -14,8 +14,9 @@ from retracker.detection.decoding import Candidates
 from retracker.detection.settings import KeyframeSettings
 from retracker.detection.spreading import Given, Spread
 from retracker.media.agreement import CLICK_PX, same_place_px
+from retracker.media.settled import APPROVED
 from retracker.results.animals import touches
-from retracker.results.review import APPROVED, UNSURE
+from retracker.results.review import UNSURE
 
 STAYS = 1e-3  # of two equal assignments, that which renames no animal wins
 UNMOVED = 0.25  # of the distance within which two tracks agree: a correction may be finer than that
@@ -160,8 +161,11 @@ def where_moved(plain: Positions, guided: Positions, offered: Offers, size: Size
     return np.where(has_moved, guided[0], plain[0]), np.where(has_moved, guided[1], plain[1])
 
 
-def corrected(found: Positions, offered: Offers, size: Size) -> Positions:
-    """Move positions to the offers that outweigh them, and approve those that an offer confirms."""
+def corrected(found: Positions, offered: Offers, size: Size) -> tuple[Positions, Bool[np.ndarray, "T A P"]]:
+    """Move positions to the offers that outweigh them, and approve those that an offer confirms.
+
+    Also marks the positions that were settled in either way, without the keyframes.
+    """
     points, confidence = found
     is_keyframe = offered.weight == 1
     is_trusted = offered.wins | (offered.confidence >= UNSURE)
@@ -169,8 +173,9 @@ def corrected(found: Positions, offered: Offers, size: Size) -> Positions:
     outweighs = offered.weight > (1 - offered.weight) * confidence
     moves = is_keyframe | (is_trusted & outweighs & ~agrees)
     is_confirmed = is_trusted & agrees & (confidence < APPROVED)
-    confidence = np.where(moves | is_confirmed, APPROVED, confidence)
-    return np.where(moves, offered.points, points), np.where(is_keyframe, 1, confidence)
+    settled = (moves | is_confirmed) & ~is_keyframe
+    confidence = np.where(settled, APPROVED, confidence)
+    return (np.where(moves, offered.points, points), np.where(is_keyframe, 1, confidence)), settled
 
 
 def _agree(

@@ -147,7 +147,7 @@ def _number(cell: str, column: str, *, comma: bool) -> float | None:
     """None if it is no number, or has a point beside decimal commas."""
     if cell in MISSING:
         return math.nan
-    if column == "visible" and cell in TRUTH:
+    if column in ("visible", "settled") and cell in TRUTH:
         return TRUTH[cell]
     try:
         return float(cell.replace(".", "?").replace(",", ".") if comma else cell)

@@ -27,17 +27,21 @@ from retracker.media.files import (
     write_npz,
 )
 from retracker.media.labels.individuals import parts_of
+from retracker.media.settled import from_earlier_marks
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.media.tracked_images import image_arrays, read_images
 from retracker.types import Reason, VideoTracks
 
-VERSION = 3  # of the .npz; version 1 does not state it
+VERSION = 5  # of the .npz; version 1 does not state it
+WITH_SETTLED = 5  # the first version that has this array
 SPARSE_VERSION = 4  # only that of ``sparse_files.py``
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
+SETTLED = "settled"  # after the measured columns, if any position is
 NAME = "name"  # the last column, if points have names
 PART = "part"  # before it, if names and individuals do not tell the parts
 INDIVIDUAL = "individual"  # before these, if animals have names
 AGE = "point_age"  # the last column of sparse tracks
+OF_POSITIONS = ("tracks", "visible", "confidence", "reason", "settled")  # the fields with axes T N
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
@@ -55,7 +59,7 @@ def result_arrays(
     """Collect the arrays of an .npz that is to lie at this path."""
     reason = _unless_stale(result.reason, result.visible)
     names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
-    names += ["playback_fps", "keyframes", "individuals", "predicted"]
+    names += ["playback_fps", "keyframes", "individuals", "predicted", "settled"]
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
@@ -99,7 +103,9 @@ def write_tracks_csv(
     numpy's scalars print the fewest digits that are read back to the bit. ``measured`` are further columns,
     such as speeds; names of points come last.
     """
-    measured = measured or {}
+    measured = dict(measured or {})
+    if result.settled is not None and result.settled.any():
+        measured[SETTLED] = result.settled.float()
     columns = [x.numpy() for x in (result.tracks, result.visible, result.confidence, *measured.values())]
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
     individuals = result.individuals if any(result.individuals or ()) else None
@@ -130,7 +136,7 @@ def in_rows[SomeTracks: VideoTracks](result: SomeTracks, rows: Sequence[int]) ->
     if len(rows) == len(result.tracks):
         return result
     frames = torch.tensor(frame_numbers(result))[rows]
-    fields = {name: getattr(result, name) for name in ("tracks", "visible", "confidence", "reason", "times")}
+    fields = {name: getattr(result, name) for name in (*OF_POSITIONS, "times")}
     selected = {name: values[rows] for name, values in fields.items() if values is not None}
     if result.keyframes is not None and result.queries is None:
         keyframes = result.keyframes[torch.isin(result.keyframes[:, 1], frames)]
@@ -207,7 +213,7 @@ def read_track_file(path: str | Path) -> VideoTracks:
     if file.suffix.lower() != ".npz":
         raise ValueError(f"{path}: expected tracks in a .npz or a .csv file")
     with open_npz(path, "tracks of retracker") as archive:
-        if (version := version_of(archive)) <= VERSION:
+        if (version := version_of(archive)) <= VERSION and version != SPARSE_VERSION:
             return tracks_of_arrays(file, archive)
     if version == SPARSE_VERSION:
         raise ValueError(f"{path}: holds the points of --cover, which come and go; expected lasting points")
@@ -250,6 +256,7 @@ def evenly_spaced(result: VideoTracks) -> VideoTracks:
     place = np.searchsorted(frames, known)
     spread: dict[str, Any] = {"frames": torch.from_numpy(frames)}
     placeholders = {"tracks": torch.nan, "visible": False, "confidence": 0.0, "reason": Reason.NOT_TRACKED}
+    placeholders["settled"] = False
     result = replace(result, reason=_unless_stale(result.reason, result.visible))
     for name, missing in placeholders.items():
         values = getattr(result, name)
@@ -289,7 +296,28 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     known["edges"] = read_edges(archive)
     known["reason"] = _read_reason(archive, visible)
     known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
-    return fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
+    known["settled"] = _read_settled(archive, visible)
+    result = VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known)
+    return fill_gaps(result if version_of(archive) >= WITH_SETTLED else _with_earlier_marks(result))
+
+
+def _read_settled(
+    archive: Mapping[str, np.ndarray], visible: Bool[Tensor, "T N"]
+) -> Bool[Tensor, "T N"] | None:
+    """The stored marks, or None if there are none. Raises ValueError if they are damaged."""
+    if SETTLED not in archive or version_of(archive) < WITH_SETTLED:
+        return None
+    settled = archive[SETTLED]
+    if settled.shape != visible.shape or not np.isin(settled, (0, 1)).all():
+        raise ValueError(f"settled: expected true or false for each of {tuple(visible.shape)} positions")
+    return torch.from_numpy(settled.astype(bool))
+
+
+def _with_earlier_marks(result: VideoTracks) -> VideoTracks:
+    settled, confidence = from_earlier_marks(result.visible.numpy(), result.confidence.numpy())
+    if not settled.any():
+        return result
+    return replace(result, settled=torch.from_numpy(settled), confidence=torch.from_numpy(confidence))
 
 
 def read_point_names(archive: Mapping[str, np.ndarray]) -> dict[str, tuple[str, ...]]:
@@ -350,7 +378,7 @@ def _unless_stale(
 
 
 def read_table(path: Path) -> NumberTable:
-    return read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL, PART])
+    return read_number_table(path, COLUMNS[:5], (*COLUMNS[5:], SETTLED), texts=[NAME, INDIVIDUAL, PART])
 
 
 def columns_of(path: Path, table: NumberTable) -> tuple[Float64[np.ndarray, " L"], ...]:
@@ -399,6 +427,10 @@ def tracks_of_table(path: Path, table: NumberTable) -> VideoTracks:
         individuals=_texts(path, table, INDIVIDUAL, n),
         parts=_texts(path, table, PART, n),
     )
+    if SETTLED in table.columns:
+        result = replace(result, settled=torch.from_numpy((row >= 0) & (table.columns[SETTLED][row] > 0.5)))
+    else:
+        result = _with_earlier_marks(result)
     return _with_parts(fill_gaps(result))
 
 
@@ -455,6 +487,7 @@ def fill_gaps(result: VideoTracks) -> VideoTracks:
         visible=result.visible & known,
         confidence=result.confidence.where(known, 0.0),
         reason=reason,
+        settled=None if result.settled is None else result.settled & known,
     )
 
 

@@ -54,6 +54,8 @@ class TrackResult(VideoTracks):
         checksums: A hash of each of these files, by which it is found after it was renamed. It is empty for
             a frame that was not tracked.
         is_stills: Whether the images were searched as ``Stills``.
+        settled: The positions that an answer of a review, or a keyframe near a detector's track, has
+            corrected, confirmed or hidden, (T, N). They are never doubtful. None means that there are none.
     """
 
     def __repr__(self) -> str:

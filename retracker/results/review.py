@@ -26,9 +26,6 @@ from retracker.types import Reason, VideoTracks
 UNSURE = 0.6  # confidence: below it, a stretch begins
 FALL, FALL_FRAMES = 0.2, 10  # so it does where confidence falls by so much within so many frames
 SURE, SURE_FRAMES = 0.8, 5  # so confident in so many frames in a row, and a stretch has ended
-# Confidences that mark what a person's answer in a nearby frame has settled, so that every format keeps it.
-APPROVED = 0.8999  # of a visible position: sure, but less so than what the person has seen
-DISMISSED = 0.0009  # of a hidden one: below all that a detector gives, and not the 0 of an untracked frame
 USUAL_ROWS = 200  # over which the usual distance of two points is measured
 NEIGHBOURS = 6  # that a point is compared with, so that time stays linear in a crowd
 COLUMNS = ("rank", "id", "name", "first", "last", "why", "best_frame", "expected_errors")
@@ -213,9 +210,9 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     # A tracker starts from its keyframes. Those of a detector are answers, which must raise no doubt nearby.
     is_detected = result.queries is None and result.keyframes is not None
     starts = np.zeros_like(given) if is_detected else given
-    is_settled = (visible & (confidence == confidence.dtype.type(APPROVED))) | (given & ~starts)
+    is_settled = (visible & result.is_settled.numpy()) | (given & ~starts)
     # Doubt passes through these frames: that a point was hidden does not say where it came back.
-    is_dismissed = ~visible & (confidence == confidence.dtype.type(DISMISSED))
+    is_dismissed = ~visible & result.is_settled.numpy()
     is_exempt = given | is_settled | (~visible & ((confidence == 0) | _outside(result)))
     jumps = _jumps(result)
     lacks_speed = np.roll(starts, 1, axis=0)

@@ -289,6 +289,7 @@ def with_fixed_points(result: VideoTracks, fixed: Mapping[Any, Sequence[float | 
             tracks=result.tracks.where(~chosen[:, None], result.tracks.new_tensor(list(position))),
             visible=result.visible | chosen,
             confidence=result.confidence.masked_fill(chosen, 1.0),
+            settled=None if result.settled is None else result.settled & ~chosen,
         )
     return result
 
@@ -302,6 +303,7 @@ def _with_new_point(result: VideoTracks, name: str) -> VideoTracks:
         tracks=F.pad(result.tracks, (0, 0, 0, 1)),
         visible=F.pad(result.visible, (0, 1)),
         confidence=F.pad(result.confidence, (0, 1)),
+        settled=None if result.settled is None else F.pad(result.settled, (0, 1)),
         ids=torch.tensor([*ids, max(ids, default=-1) + 1]),
         names=(*(result.names or [""] * num_points), name),
         individuals=result.individuals and (*result.individuals, ""),
@@ -389,6 +391,7 @@ def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTr
         tracks=result.tracks.masked_fill(dropped[..., None], torch.nan),
         visible=result.visible & ~dropped,
         confidence=result.confidence.masked_fill(dropped, 0.0),
+        settled=None if result.settled is None else result.settled & ~dropped,
         reason=None,
     )
 

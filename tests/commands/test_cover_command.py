@@ -166,7 +166,7 @@ def test_files_that_contradict_themselves_are_refused(tmp_path):
 def test_other_results_keep_their_version(tmp_path):
     lives([range(3)], 3).dense().save(tmp_path / "a.npz")
     with np.load(tmp_path / "a.npz") as arrays:
-        assert arrays["version"] == 3
+        assert arrays["version"] == 5
 
 
 def test_drawing_in_windows_is_drawing_all_at_once_and_shows_no_retired_point(monkeypatch):

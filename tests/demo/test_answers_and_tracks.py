@@ -7,11 +7,14 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
+from numpy.lib.recfunctions import repack_fields
 from test_demo_answers import PLACES, T, asked, hide_nose, opened, result, tracker, tracks_of, video  # noqa: F401
 
 from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.spreading import spread_next
-from retracker.results.review import APPROVED, DISMISSED, doubtful_mask
+from retracker.media.settled import APPROVED, DISMISSED
+from retracker.results import read_tracks
+from retracker.results.review import doubtful_mask
 from retracker.study.project import labelling
 from retracker.study.project.clips import open_clip
 from retracker.study.project.detector import Exchange, exchanges_of, followed_orders
@@ -53,16 +56,17 @@ def take_back(session, key, t):
 
 def same(one, other):
     return all(
-        torch.equal(getattr(one, name), getattr(other, name)) for name in ("tracks", "visible", "confidence")
+        torch.equal(getattr(one, name), getattr(other, name))
+        for name in ("tracks", "visible", "confidence", "is_settled")
     )
 
 
-def reopened(session, edit=lambda about: about, members=bool):
+def reopened(session, edit=lambda about: about, members=bool, convert=dict):
     path, _ = write_project(session, {}, 0)
     with zipfile.ZipFile(path) as archive:
         about = edit(json.loads(archive.read("project.json")))
         with np.load(archive.open("tracks.npz")) as stored:
-            arrays = {name: stored[name] for name in stored if members(name)}
+            arrays = convert({name: stored[name] for name in stored if members(name)})
     with zipfile.ZipFile(path, "w") as archive:
         archive.writestr("project.json", json.dumps(about))
         with archive.open("tracks.npz", "w") as file:
@@ -133,7 +137,9 @@ def test_a_label_nearby_spreads_again_when_another_is_taken_back(opened, result,
 def test_a_track_that_was_led_through_a_cleared_label_is_doubted_there(opened, result):
     session, led = opened(result), better(result)
     led.confidence[18:23, 0] = torch.tensor([APPROVED, APPROVED, 1, APPROVED, APPROVED])
-    give(session, replace(led, keyframes=torch.tensor([[0, 20, 30, 33]]).double()))
+    settled = torch.zeros_like(led.visible)
+    settled[[18, 19, 21, 22], 0] = True
+    give(session, replace(led, keyframes=torch.tensor([[0, 20, 30, 33]]).double(), settled=settled))
     assert not session.points[1].anchors
     assert doubtful_mask(tracks_of(session))[18:23, 0].all()
 
@@ -186,7 +192,7 @@ def test_tracking_a_clicked_point_again_keeps_its_answered_intervals(opened, res
     hide(session, 25, [1], {1: range(20, 30)})
     session.correct(1, 17, [50, 50])
     track = session.points[1].track
-    track[~track["known"] | track["stale"]] = (50, 50), True, 0.9, True, False  # as the worker does
+    track[~track["known"] | track["stale"]] = (50, 50), True, 0.9, True, False, False  # as the worker does
     tracks = tracks_of(session)
     assert (tracks.tracks[5:15, 0] == torch.tensor(PLACES[0])).all() and not tracks.visible[20:30, 0].any()
 
@@ -249,6 +255,66 @@ def test_a_later_keyframe_ends_an_exchange_where_the_animals_are_nearest():
     assert followed_orders(former, followed, [7])[:, 0].tolist() == [1, 1, 1, 1, 1, 0, 0, 0]
 
 
+def with_earlier_marks(arrays):
+    """Up to version 9 of projects and 3 of tracks, a confidence of 0.8999 or 0.0009 was the only mark."""
+    arrays["confidence"][arrays.pop("settled") & arrays["visible"]] = 0.8999
+    for name in [name for name in arrays if name[-1].isdigit()]:
+        entries = arrays[name]["entry"]
+        entries["confidence"][entries["settled"] & entries["visible"]] = 0.8999
+        entries = repack_fields(entries[list(entries.dtype.names[:-1])])
+        arrays[name] = np.array(
+            list(zip(arrays[name]["t"], entries, strict=True)), [("t", "i4"), ("entry", entries.dtype)]
+        )
+    return arrays
+
+
+@pytest.fixture
+def reviewed(opened, result, tracker):
+    """A session with a hidden interval, one that was called right, and a label that has spread."""
+    result.tracks[5:35, 2, 0] += 20
+    result.confidence[5:35, 1:3] = 0.4
+    session = opened(result)
+    hide_nose(session)
+    approve(session, 12, [(2, 10, 25)])
+    session.correct(3, 20, PLACES[2])
+    spread_next(session, tracker)
+    return session
+
+
+@pytest.mark.parametrize("name", ["a.npz", "a.csv"])
+def test_a_filter_on_confidence_keeps_what_a_review_has_corrected(reviewed, result, tmp_path, name):
+    tracks = tracks_of(reviewed)
+    tracks.save(tmp_path / name)
+    read = read_tracks(tmp_path / name)
+    reliable = read.visible & (read.confidence > 0.9)
+    is_corrected = (read.tracks[:, 2] != result.tracks[:, 2]).any(-1)
+    assert is_corrected.sum() > 5 and reliable[is_corrected, 2].all() and reliable[10:26, 1].all()
+    assert same(read, tracks) and read.settled[[7, 11, 19], [0, 1, 2]].all()
+    assert not doubtful_mask(read)[read.settled].any()
+
+
+@pytest.mark.parametrize("name", ["a.npz", "a.csv"])
+def test_an_earlier_result_gets_its_marks_from_its_confidences(reviewed, tmp_path, name):
+    tracks = tracks_of(reviewed)
+    confidence = tracks.confidence.masked_fill(tracks.settled & tracks.visible, 0.8999)
+    replace(tracks, confidence=confidence, settled=None).save(path := tmp_path / name)
+    if path.suffix == ".npz":
+        assert read_tracks(path).settled is None  # in the present version, a confidence is only that
+        with np.load(path) as stored:
+            arrays = dict(stored) | {"version": 3}
+        np.savez(path, **arrays)
+    assert same(read_tracks(path), tracks)
+
+
+def test_a_project_of_version_9_gets_the_marks_of_all_its_layers(reviewed):
+    approve(reviewed, 30, [(3, 16, 32)])  # over positions to which the label has spread
+    earlier = reopened(reviewed, lambda about: about | {"version": 9}, convert=with_earlier_marks)
+    assert same(tracks_of(earlier), tracks_of(reviewed))
+    for own in (reviewed, earlier):
+        take_back(own, 3, 30)
+    assert same(tracks_of(earlier), tracks_of(reviewed)) and tracks_of(earlier).settled[19, 2]
+
+
 def test_a_project_of_version_8_keeps_its_intervals_under_new_tracks(opened, result):
     """It has them only in the confidences."""
 
@@ -260,7 +326,7 @@ def test_a_project_of_version_8_keeps_its_intervals_under_new_tracks(opened, res
     session = opened(result)
     hide_nose(session)
     approve(session, 12, [(2, 10, 25)])
-    earlier = reopened(session, as_version_8, lambda name: not name[-1].isdigit())
+    earlier = reopened(session, as_version_8, lambda name: not name[-1].isdigit(), with_earlier_marks)
     assert same(tracks_of(earlier), tracks_of(session))
     for own in (session, earlier):
         give(own, better(result))

@@ -198,7 +198,7 @@ def test_an_offer_that_agrees_with_the_detector_costs_no_confidence(weight):
     plain, split = (20j * one, 0.95 * one), (20.5j * one, 0.5 * one)
     offered = Offers(20.5j * one, weight * one, 0.7 * one, np.zeros_like(one, int))
     np.testing.assert_equal(
-        corrected(where_moved(plain, split, offered, (96, 128)), offered, (96, 128)), plain
+        corrected(where_moved(plain, split, offered, (96, 128)), offered, (96, 128))[0], plain
     )
 
 
@@ -211,7 +211,7 @@ def test_a_keyframe_that_the_detector_has_right_moves_no_other_frame(label, conf
     found = two_frames(0j, 0j), two_frames(confidence, 0.5)
     offered = Offers(two_frames(label + 0j, 40), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
     offered = of_corrections(offered, found, (96, 128), visible=0.3)
-    assert corrected(found, offered, (96, 128))[0].ravel().tolist() == [label, expected]
+    assert corrected(found, offered, (96, 128))[0][0].ravel().tolist() == [label, expected]
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_a_sure_detector_gives_way_only_to_a_shift_like_the_keyframes(offer, con
     found = two_frames(0j, 0j), two_frames(confidence, confidence)
     offered = Offers(two_frames(10 + 0j, offer), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
     offered = credible(offered, found, (96, 128))
-    assert corrected(found, offered, (96, 128))[0].ravel().tolist() == [10, expected]
+    assert corrected(found, offered, (96, 128))[0][0].ravel().tolist() == [10, expected]
 
 
 def test_a_small_correction_reaches_only_the_sure_frames_with_its_error(opened, result, tracker):

@@ -150,13 +150,13 @@ def test_a_correction_is_tracked_ever_farther_until_nothing_is_left(page, give, 
 @pytest.mark.parametrize(("astray", "left"), [(0, []), (50, [range(500, 1000)])])
 def test_the_old_track_is_kept_where_a_mended_one_comes_back_to_it(astray, left):
     track = np.zeros(1000, TRACK)
-    track[:] = (10, 10), True, 0.9, True, False
+    track[:] = (10, 10), True, 0.9, True, False, False
     point = Point(1, 0, (Anchor(0, 10, 10),), track).corrected(Anchor(500, 12, 10))
     [whole] = point.open_segments(range(1000), backward=False)
     near = point.near_corrections(whole, 20)
     assert near.frames == range(480, 521)
 
-    point.track[480:521] = (10.5, 10), True, 0.9, True, False
+    point.track[480:521] = (10.5, 10), True, 0.9, True, False, False
     point.track["tracks"][510:521] += astray
     point.rejoin(whole.frames, near.frames, radius=2)
     assert [segment.frames for segment in point.open_segments(range(1000), backward=False)] == left
@@ -165,9 +165,9 @@ def test_the_old_track_is_kept_where_a_mended_one_comes_back_to_it(astray, left)
 @pytest.mark.parametrize(("moved", "left"), [(0, []), (8, [range(1000)])])
 def test_a_small_correction_is_not_given_up_for_the_old_track(moved, left):
     track = np.zeros(1000, TRACK)
-    track[:] = (10, 10), True, 0.9, True, False
+    track[:] = (10, 10), True, 0.9, True, False, False
     point = Point(1, 0, (Anchor(0, 10, 10),), track).corrected(Anchor(500, 10 + moved, 10))
-    point.track[480:521] = (18, 10), True, 0.9, True, False
+    point.track[480:521] = (18, 10), True, 0.9, True, False, False
     point.rejoin(range(1000), range(480, 521), radius=14)  # that of full HD
     assert [segment.frames for segment in point.open_segments(range(1000), backward=False)] == left
 

@@ -317,13 +317,13 @@ def test_what_holds_no_tracks_is_named(name, content, tmp_path):
 def test_an_npz_of_version_1_opens_and_one_of_a_later_version_is_refused(save):
     path = save(replace(RESULT, queries=QUERIES, predicted=QUERIES[:1]), "npz")
     arrays = dict(np.load(path))
-    assert (arrays.pop("version"), read_tracks(path).predicted.tolist()) == (3, QUERIES[:1].tolist())
+    assert (arrays.pop("version"), read_tracks(path).predicted.tolist()) == (5, QUERIES[:1].tolist())
     del arrays["predicted"]
     np.savez(path, **arrays)
     older = read_tracks(path)
     assert torch.equal(older.tracks, RESULT.tracks) and (older.predicted, older.individuals) == (None, None)
-    np.savez(path, **arrays, version=5)
-    with pytest.raises(ValueError, match=r"saved by a newer ReTracker \(version 5"):
+    np.savez(path, **arrays, version=6)
+    with pytest.raises(ValueError, match=r"saved by a newer ReTracker \(version 6"):
         read_tracks(path)
 
 

@@ -5,7 +5,7 @@ import { NO_ANIMAL } from "./scheme.js";
 const KNOWN = 1;
 const VISIBLE = 2;
 const STALE = 4; // known, but to be tracked again from a later correction
-const ENTRY_BYTES = 15; // of a frame in a packed track: x, y, visible, confidence, known, stale
+const ENTRY_BYTES = 16; // of a frame in a packed track: x, y, visible, confidence, known, stale, settled
 export const LOW = 0.5; // confidence: below, a visible point is uncertain
 export const WRONG_BAND = "rgb(255 138 128 / .3)"; // over frames that are marked as wrong
 

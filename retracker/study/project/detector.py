@@ -14,10 +14,10 @@ from retracker.detection.keyframes import STAYS
 from retracker.detection.labels.merging import CLEARLY
 from retracker.detection.spreading import REACH
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.track_files import frame_numbers
+from retracker.media.track_files import OF_POSITIONS, frame_numbers
 from retracker.study.project.intervals import covered
 from retracker.study.project.point_names import individuals_and_parts
-from retracker.study.project.points import TRACK_FIELDS, Point
+from retracker.study.project.points import Point
 from retracker.types import VideoTracks
 
 NEAR = 3 * REACH  # frames on each side of a label; it has spread to less than half of them
@@ -93,7 +93,7 @@ def named_by_labels[Tracks: VideoTracks](
 
 def in_order[Tracks: VideoTracks](result: Tracks, order: Int[np.ndarray, " N"]) -> Tracks:
     """Give each of a result's points the track of another column."""
-    fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
+    fields = {name: getattr(result, name) for name in OF_POSITIONS}
     return replace(result, **{name: own[:, order] for name, own in fields.items() if own is not None})
 
 

@@ -12,7 +12,7 @@ from jaxtyping import Bool, Shaped
 from scipy.ndimage import maximum_filter1d
 
 from retracker.detection.spreading import REACH
-from retracker.results.review import APPROVED, DISMISSED
+from retracker.media.settled import APPROVED, DISMISSED
 
 MOVED_PX = 0.01  # a label that is nearer to a position confirms it
 
@@ -60,7 +60,7 @@ class Answered:
         for t, x, y in amid:
             if is_hidden[t] or dist(seen["tracks"][t], (x, y)) > MOVED_PX:
                 near = np.s_[max(0, t - REACH) : t + REACH + 1]
-                holds[near] &= ~(track["visible"][near] & (track["confidence"][near] == np.float32(APPROVED)))
+                holds[near] &= ~(track["visible"][near] & track["settled"][near])
         holds[[t for t, _, _ in anchors]] = False
 
         shown = copied(track)
@@ -70,6 +70,7 @@ class Answered:
         shown["confidence"][kept] = APPROVED
         shown["visible"][hidden] = False
         shown["confidence"][hidden] = DISMISSED
+        shown["settled"][kept] = shown["settled"][hidden] = True
         return shown
 
     def with_hidden(self, interval: Interval) -> Answered:
@@ -123,14 +124,13 @@ class Answered:
     def with_marks_of(
         self, track: Shaped[np.ndarray, " T"], anchors: Iterable[int], occluded: Iterable[int]
     ) -> Answered:
-        """Add the intervals that a reviewed track only marks by its confidence, as that of a file does."""
-        if not np.isin(track["confidence"], np.array([APPROVED, DISMISSED], np.float32)).any():
+        """Add the intervals that a reviewed track only marks as settled, as that of a file does."""
+        if not track["settled"].any():
             return self
         anchors, occluded = sorted(anchors), sorted(occluded)
-        is_new = ~covered(self.hidden + self.right, len(track))
-        is_dismissed = is_new & (track["confidence"] == np.float32(DISMISSED))
+        is_settled = track["settled"] & ~covered(self.hidden + self.right, len(track))
+        is_dismissed = is_settled & ~track["visible"]
         hidden = [one for run in _runs(is_dismissed) for one in _divided(run, occluded) if one.t in occluded]
-        is_settled = is_dismissed | (is_new & (track["confidence"] == np.float32(APPROVED)))
         is_settled &= ~covered(hidden, len(track))
         is_answered = is_settled.copy()
         is_answered[anchors] = True

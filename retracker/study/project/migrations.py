@@ -1,7 +1,7 @@
 """Earlier projects.
 
 Up to version 7, each video has a copy of its setup in its own pixels. Up to version 8, the intervals that a
-review has settled are only marked in the confidences of the tracks.
+review has settled are only marked in the tracks; ``stored_tracks.py`` converts those marks.
 """
 
 import json
@@ -17,7 +17,6 @@ from typing import Any
 
 from retracker.media.files import sample_of
 from retracker.media.labels.formats.project import videos_of
-from retracker.results.review import APPROVED, DISMISSED
 from retracker.study.project.intervals import covered
 from retracker.study.project.points import Point
 from retracker.study.project.records import PointEntry
@@ -65,8 +64,9 @@ def with_earlier_answers(point: Point, entry: PointEntry) -> Point:
     if point.has_track:
         return point.with_marked_intervals()
     marked = point.track.copy()
-    marked["confidence"][covered(entry.get("approved", ()), len(marked))] = APPROVED
-    marked["confidence"][covered(entry.get("dismissed", ()), len(marked))] = DISMISSED
+    for key, is_visible in (("approved", True), ("dismissed", False)):
+        frames = covered(entry.get(key, ()), len(marked))
+        marked["settled"][frames], marked["visible"][frames] = True, is_visible
     answered = replace(point, track=marked).with_marked_intervals().answered
     return replace(point, answered=replace(answered, seen=None))
 

@@ -30,11 +30,11 @@ from retracker.study.project.clips import SessionClip
 from retracker.study.project.detector import named_by_labels
 from retracker.study.project.points import (
     TRACK,
-    TRACK_FIELDS,
     Anchor,
     Kind,
     Predicted,
     checked_name,
+    entries_of,
     point_names,
 )
 from retracker.study.project.questions import open_questions
@@ -97,8 +97,7 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
         result = named_by_labels(result, names, session.points)
 
     tracks = np.zeros((result.tracks.shape[1], clip.num_frames), TRACK)
-    for field in TRACK_FIELDS:
-        tracks[field][:, frames] = getattr(result, field).numpy().swapaxes(0, 1)
+    tracks[:, frames] = entries_of(result).T
     tracks["confidence"] = np.nan_to_num(tracks["confidence"]).clip(0, 1)
     is_tracked = result.confidence > 0 if result.reason is None else result.reason != Reason.NOT_TRACKED
     tracks["known"][:, frames] = (is_tracked | result.visible).numpy().T

@@ -14,19 +14,27 @@ from jaxtyping import Shaped
 from retracker.detection.spreading import REACH
 from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
-from retracker.results.review import APPROVED, SURE_FRAMES, UNSURE
+from retracker.results.review import SURE_FRAMES, UNSURE
 from retracker.study.errors import UserError
 from retracker.study.project.intervals import MOVED_PX, Answered, covered, joined
 from retracker.tracking.keyframes import plan_correction
-from retracker.types import Tracks
+from retracker.types import Tracks, VideoTracks
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
 # A point in one frame: the fields of ``Tracks``; whether it was tracked or placed by the user there; and
-# whether that position is stale: it has yet to be fused with the track from a later anchor.
+# whether that position is stale: it has yet to be fused with the track from a later anchor. Last comes
+# ``settled`` of ``VideoTracks``.
 TRACK_FIELDS = ("tracks", "visible", "confidence")
 TRACK = np.dtype(
-    [("tracks", "f4", 2), ("visible", bool), ("confidence", "f4"), ("known", bool), ("stale", bool)]
+    [
+        ("tracks", "f4", 2),
+        ("visible", bool),
+        ("confidence", "f4"),
+        ("known", bool),
+        ("stale", bool),
+        ("settled", bool),
+    ]
 )
 NO_ENTRIES = np.zeros(0, TRACK)
 
@@ -143,7 +151,7 @@ class Point:
                 wrong += [(begin, stop) for begin, stop in ((first, start - 1), (end, last)) if begin <= stop]
             else:
                 wrong.append((first, last))
-        track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, False
+        track[anchor.t] = placed_entry(anchor.x, anchor.y)
         before = self.before if self._awaits_mending() else replace(self, before=None)
         return replace(
             self,
@@ -160,7 +168,7 @@ class Point:
         if any(old.t == t and dist(old, anchor) > MOVED_PX for old in self.labels):
             return replace(self.without_label(t), answered=self.answered)._with_keyframe(anchor)
         track, shown = self.track.copy(), self.shown[t]
-        track[t] = (anchor.x, anchor.y), True, 1.0, True, True
+        track[t] = placed_entry(anchor.x, anchor.y, is_stale=True)
         earlier = [(first, min(last, t - 1)) for first, last in self.wrong if first < t]
         later = [(max(first, t + 1), last) for first, last in self.wrong if last > t]
         replaced = {t: xy for t, xy in self.replaced.items() if self.track["stale"][t : t + 1].any()}
@@ -187,7 +195,7 @@ class Point:
             if start - REACH <= t < stop + REACH:
                 own = detected[t]
                 is_missed = not own["visible"] or dist(own["tracks"], (x, y)) > within_px
-                track[t] = (x, y), True, 1.0, True, is_missed
+                track[t] = placed_entry(x, y, is_stale=is_missed)
                 replaced |= {t: tuple(own["tracks"].tolist())} if is_missed and own["known"] else {}
         return replace(self, track=track, detected=detected if self.anchors else None, replaced=replaced)
 
@@ -226,7 +234,7 @@ class Point:
         labels = [anchor for anchor in former.labels if anchor.t not in placed]
         track = self.track.copy()
         for t, x, y in labels:
-            track[t] = (x, y), True, 1.0, True, False
+            track[t] = placed_entry(x, y)
         anchors = {anchor.t: anchor for anchor in (*self.anchors, *labels)}
         return replace(
             self,
@@ -238,7 +246,7 @@ class Point:
         )
 
     def with_marked_intervals(self) -> Point:
-        """A copy that takes as answers what a review has left in the confidences of its track."""
+        """A copy that takes as answers what a review has marked as settled in its track."""
         anchors = [anchor.t for anchor in self.anchors]
         return replace(self, answered=self.answered.with_marks_of(self.track, anchors, self.occluded))
 
@@ -284,7 +292,7 @@ class Point:
         anchors = tuple(anchors)
         track = np.zeros(len(self.track), TRACK)
         for t, x, y in anchors:
-            track[slice(None) if kind is Kind.FIXED else t] = (x, y), True, 1.0, True, False
+            track[slice(None) if kind is Kind.FIXED else t] = placed_entry(x, y)
         return Point(
             self.key,
             self.hue,
@@ -422,14 +430,21 @@ class Point:
             yield Segment(self.key, tuple(anchor for anchor in self.anchors if anchor.t in frames), frames)
 
 
+def placed_entry(x: float, y: float, *, is_stale: bool | np.bool_ = False) -> tuple:
+    """The entry of ``TRACK`` at an anchor."""
+    return (x, y), True, 1.0, True, is_stale, False
+
+
 def without_keyframes(detected: Shaped[np.ndarray, " T"], frames: Iterable[int]) -> Shaped[np.ndarray, " T"]:
     """Doubt a detector's track where it was led through labels that have been taken back since."""
     if not (led := [t for t in frames if detected["confidence"][t] == 1]):
         return detected
     detected = detected.copy()
     for t in led:
-        near = detected["confidence"][max(0, t - REACH) : t + REACH + 1]
-        near[near == np.float32(APPROVED)] = detected["confidence"][t] = UNSURE / 2
+        near = detected[max(0, t - REACH) : t + REACH + 1]  # a view
+        was_led = near["settled"] & near["visible"]
+        near["confidence"][was_led] = detected["confidence"][t] = UNSURE / 2
+        near["settled"][was_led] = False
     return detected
 
 
@@ -475,4 +490,6 @@ def entries_of(tracks: Tracks) -> Shaped[np.ndarray, "*B"]:
     entries["known"] = True
     for name in TRACK_FIELDS:
         entries[name] = getattr(tracks, name).numpy()
+    if isinstance(tracks, VideoTracks):
+        entries["settled"] = tracks.is_settled.numpy()
     return entries

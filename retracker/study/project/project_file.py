@@ -35,7 +35,7 @@ from retracker.study.project.points import MAX_NAME, TRACK, TRACK_FIELDS, Point,
 from retracker.study.project.records import VideoRecord
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work, new_setup_key
-from retracker.study.project.stored_tracks import DIFFERENCE, LAYERS, StoredTrack
+from retracker.study.project.stored_tracks import DIFFERENCE, LAYERS, StoredTrack, stored_entries
 from retracker.study.project.stored_work import UNREADABLE, record_of_work, work_of
 from retracker.study.setup.entries import Entries, setup_entries, setup_from
 from retracker.study.setup.links import SetupLink
@@ -43,7 +43,7 @@ from retracker.study.setup.setups import NO_SETUP, Setup, follows_point, is_shar
 
 FORMAT = "retracker project"
 TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
-ARRAYS = (*TRACK_FIELDS, "known", "stale")
+ARRAYS = (*TRACK_FIELDS, "known", "stale", "settled")
 MAX_ABOUT_BYTES = 64 * 2**20
 MAX_DETECTOR_BYTES = 2**31
 HEADER_BYTES = 512  # at most, of a member of the archive
@@ -273,11 +273,12 @@ class Project:
         entries = self.record.points
         if self.study or not entries:
             return {}
-        tracks = np.zeros((len(entries), clip.num_frames), TRACK)
         with archive.open(self._prefix + TRACKS) as file, np.load(file, allow_pickle=False) as stored:
             if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(clip.num_frames, len(entries)):
                 raise ValueError("its tracks are longer than its video")
-            for name in ARRAYS if "stale" in stored else ARRAYS[:-1]:  # older projects have nothing stale
+            names = [name for name in ARRAYS if name in stored]  # older projects lack the last ones
+            tracks = np.zeros((len(entries), clip.num_frames), [(name, TRACK[name]) for name in names])
+            for name in names:
                 with np.errstate(over="ignore"):  # what float32 cannot hold is refused below
                     values = (
                         stored[name].swapaxes(0, 1).astype(tracks[name].dtype, casting="same_kind")
@@ -285,6 +286,7 @@ class Project:
                 if values.shape != tracks[name].shape or not np.isfinite(values).all():
                     raise ValueError("its tracks do not fit its points")
                 tracks[name] = values
+            tracks = stored_entries(tracks)
             if ((tracks["confidence"] < 0) | (tracks["confidence"] > 1)).any():
                 raise ValueError("its confidences are no probabilities")
             return {n: StoredTrack.read(tracks[n], stored, entry["id"]) for n, entry in enumerate(entries)}

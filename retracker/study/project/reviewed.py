@@ -18,7 +18,6 @@ from retracker.geometry.coords import inside
 from retracker.media.files import SavedBeside, open_npz, remove_partial_files, replacing
 from retracker.media.track_files import frame_numbers, in_rows, read_edges, result_arrays
 from retracker.results import TrackResult
-from retracker.results.review import DISMISSED
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import SessionClip
@@ -188,7 +187,7 @@ def _with_details(tracks: TrackResult, known: Bool[Tensor, "T N"], result: Resul
                 is_outside |= _lies_on(tracks, own["tracks"], has_left)
     reason = torch.full(known.shape, Reason.LOST, dtype=torch.uint8)
     reason[is_outside] = Reason.OUTSIDE
-    reason[(tracks.confidence == 0) | (tracks.confidence == DISMISSED)] = Reason.OCCLUDED
+    reason[(tracks.confidence == 0) | tracks.is_settled] = Reason.OCCLUDED
     reason[~known] = Reason.NOT_TRACKED
     reason[tracks.visible] = Reason.VISIBLE
     return replace(tracks, reason=reason)

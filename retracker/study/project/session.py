@@ -22,7 +22,7 @@ from retracker.study.project.detector import Exchange
 from retracker.study.project.job import Job
 from retracker.study.project.measuring import Measuring
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
-from retracker.study.project.points import Anchor, Kind, Point, Segment
+from retracker.study.project.points import Anchor, Kind, Point, Segment, placed_entry
 from retracker.study.project.records import Chosen, VideoRecord
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.placements import Placement
@@ -299,7 +299,7 @@ class Session:
         for (name, anchors, track), (individual, part) in zip(tracks, roles, strict=True):
             for t, x, y in anchors:
                 if not track["known"][t]:  # tracking was stopped before it
-                    track[t] = (x, y), True, 1.0, True, False
+                    track[t] = placed_entry(x, y)
             key = named.get(normalize("NFC", name)) or next(keys)
             points[key] = Point(
                 key,

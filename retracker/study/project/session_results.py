@@ -9,9 +9,10 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.media.labels.records import Provenance
+from retracker.media.settled import DISMISSED
+from retracker.media.track_files import OF_POSITIONS
 from retracker.results import TrackResult
-from retracker.results.review import DISMISSED
-from retracker.study.project.points import TRACK_FIELDS, Kind
+from retracker.study.project.points import Kind
 from retracker.study.project.session import Session
 
 
@@ -33,6 +34,7 @@ def result_of(
     last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
     known = tracks["known"][span]
+    settled = tracks["settled"][span] & known
     fps = session.setup.fps or clip.capture_fps
     keyframes = [(n, *anchor) for n, point in enumerate(points) for anchor in point.anchors]
     # A detector's points have no query: a guess of it must not pass for a label.
@@ -46,6 +48,7 @@ def result_of(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
         confidence=torch.from_numpy(np.where(known, tracks["confidence"][span], np.float32(0))),
+        settled=torch.from_numpy(settled) if settled.any() else None,
         size=clip.size,
         fps=fps,
         playback_fps=None if fps in (None, clip.fps) else clip.fps,
@@ -69,17 +72,19 @@ def tracked_result(session: Session) -> TrackResult:
     rows = known.any(1).nonzero()[:, 0]
     if len(rows) == len(known):
         return result
-    parts = {name: getattr(result, name)[rows] for name in TRACK_FIELDS}
+    parts = {name: own[rows] for name in OF_POSITIONS if (own := getattr(result, name)) is not None}
     return replace(result, **parts, frames=span.start + rows, times=None)
 
 
 def _hide(track: np.ndarray, frames: list[int]) -> None:
     """Hide a track in the frames in which the user says so. That settles the gaps that it has around them."""
     was_hidden = ~track["visible"]
-    track["visible"][frames] = False
+    track["visible"][frames] = track["settled"][frames] = False
     track["confidence"][frames] = 0
     gap = track["visible"].cumsum()
-    track["confidence"][was_hidden & np.isin(gap, gap[frames])] = DISMISSED
+    is_dismissed = was_hidden & np.isin(gap, gap[frames])
+    track["confidence"][is_dismissed] = DISMISSED
+    track["settled"][is_dismissed] = True
 
 
 def _capture_times(session: Session, span: range) -> Float[Tensor, " T"] | None:

@@ -16,12 +16,12 @@ from retracker.media.video import probe
 from retracker.study.errors import UserError, naming
 from retracker.study.project.clips import SessionClip
 from retracker.study.project.labelling import follow_scheme
-from retracker.study.project.points import TRACK, Kind
+from retracker.study.project.points import Kind
 from retracker.study.project.project_file import Project, is_in_place
 from retracker.study.project.records import PointEntry, VideoFacts, VideoRecord
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
-from retracker.study.project.stored_tracks import StoredTrack
+from retracker.study.project.stored_tracks import StoredTrack, stored_entries
 from retracker.study.project.stored_work import UNREADABLE, record_of_work, with_column, work_of
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.setup.links import SetupLink
@@ -124,7 +124,7 @@ class Store:
         for name in _files_of(record):
             keys = {n: one["id"] for n, one in enumerate(record.points) if one.get("tracks") == name}
             with suppress(OSError, *UNREADABLE), open_npz(self._file(name), "tracks") as archive:
-                shown = {n: archive[str(key)].astype(TRACK).reshape(num_frames) for n, key in keys.items()}
+                shown = {n: stored_entries(archive[str(key)]).reshape(num_frames) for n, key in keys.items()}
                 tracks |= {n: StoredTrack.read(shown[n], archive, key) for n, key in keys.items()}
         return tracks
 

@@ -7,8 +7,9 @@ from typing import NamedTuple
 import numpy as np
 from jaxtyping import Shaped
 
+from retracker.media.settled import from_earlier_marks
 from retracker.study.project.intervals import as_bytes, copied, covered
-from retracker.study.project.points import TRACK, Point
+from retracker.study.project.points import TRACK, TRACK_FIELDS, Point
 
 DIFFERENCE = np.dtype([("t", "i4"), ("entry", TRACK)])
 LAYERS = ("computed", "detected", "seen")
@@ -39,7 +40,7 @@ class StoredTrack(NamedTuple):
     def read(shown: Shaped[np.ndarray, " T"], arrays: Mapping[str, np.ndarray], key: int) -> StoredTrack:
         """Take a point's differences from an .npz. Raises ValueError or TypeError if they do not fit."""
         names = {layer: name for layer in LAYERS if (name := f"{layer}_{key}") in arrays}
-        differences = {layer: arrays[name].astype(DIFFERENCE).ravel() for layer, name in names.items()}
+        differences = {layer: _differences(arrays[name].ravel()) for layer, name in names.items()}
         for rows in differences.values():
             is_inside = (rows["t"] >= 0) & (rows["t"] < len(shown))
             is_probability = (rows["entry"]["confidence"] >= 0) & (rows["entry"]["confidence"] <= 1)
@@ -62,3 +63,26 @@ class StoredTrack(NamedTuple):
         if (rows := self.differences.get(name)) is not None:
             layer[rows["t"]] = rows["entry"]
         return layer
+
+
+def stored_entries(stored: Shaped[np.ndarray, "*shape"]) -> Shaped[np.ndarray, "*shape"]:
+    """Give entries from a file the fields of ``TRACK``. Raises ValueError or TypeError if they are none."""
+    names = list(stored.dtype.names or ())
+    if not set(names) >= {*TRACK_FIELDS, "known"}:
+        raise ValueError("its tracks do not fit its points")
+    entries = np.zeros(stored.shape, TRACK)
+    for name in names:
+        entries[name] = stored[name]
+    if "settled" not in names:  # up to version 9
+        entries["settled"], entries["confidence"] = from_earlier_marks(
+            entries["visible"], entries["confidence"]
+        )
+    return entries
+
+
+def _differences(stored: Shaped[np.ndarray, " L"]) -> Shaped[np.ndarray, " L"]:
+    if stored.dtype.names != DIFFERENCE.names:
+        raise ValueError("its tracks do not fit its points")
+    rows = np.empty(len(stored), DIFFERENCE)
+    rows["t"], rows["entry"] = stored["t"], stored_entries(stored["entry"])
+    return rows

@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 9
+VERSION = 10
 SUFFIX = ".retracker"
 PROJECT = f"labels{SUFFIX}"  # of a folder
 UPLOADS = "uploads"  # beside it
