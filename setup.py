@@ -98,7 +98,6 @@ setup(
         "docs": DOCS,
         "export": ["onnx>=1.20", "onnxruntime>=1.24.1", "onnxscript>=0.5"],
         "fiji": ["roifile>=2024.9.15"],
-        "flash": [],  # attention=flash is torch's own kernel
         "movi": ["tensorflow>=2.22", "tensorflow-datasets>=4.9"],
         "napari": ["napari[pyside6]>=0.6.6"],  # the same Qt as napari-deeplabcut brings
         "poselib": ["poselib>=2.0.4"],

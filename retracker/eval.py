@@ -43,7 +43,8 @@ from retracker.checkpoint.pretrained import caching_in
 from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
 from retracker.data.storage import Storage
 from retracker.media.files import write_text
-from retracker.shell import INTERRUPTED, progress_bar, say
+from retracker.progress import progress_bar
+from retracker.shell import INTERRUPTED, say
 from retracker.stages.config import TrackingConfig
 from retracker.tracking.checks import check_probability
 

@@ -22,9 +22,6 @@ from retracker.configuration import RunFailed
 from retracker.devices import device_of
 from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
-from retracker.progress import progress_bar as progress_bar
-from retracker.progress import share_bar as share_bar
-from retracker.progress import with_progress as with_progress
 from retracker.progress import with_title, write_line
 from retracker.stages.encoding import can_carry
 from retracker.tracking.checks import check_tracker

@@ -4,7 +4,8 @@ import pytest
 import torch
 
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 
 
 @pytest.fixture(scope="session")

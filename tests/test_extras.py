@@ -15,7 +15,7 @@ from camera_files import write_dicom
 from rigid_scene import SIZE, moving_points
 
 from retracker import TrackResult
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 sys.path.append(str(Path(__file__).parent / "media"))
 from foreign_files import NUM_FRAMES, sleap_labels, walk, write_sleap

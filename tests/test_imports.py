@@ -34,7 +34,6 @@ LIBRARY_HEIGHTS = dict.fromkeys(("hydra", "omegaconf", "pytorch_lightning"), HEI
 # Files that belong to another box than their folder. Programs outside import safe_pickle from there.
 GUESTS = {"data/prepare/yfcc1500.py": HEIGHTS["benchmarks"], "data/safe_pickle.py": HEIGHTS["media"]}
 LAZY = {"retracker", "retracker.__main__"}  # they import the others only on demand
-FORWARDS = {"retracker.media.track_files": "retracker.results"}  # on demand, for ``read_tracks`` alone
 STUDY = ("errors", "setup", "results", "project", "batch", "table")  # each imports only from those before it
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
@@ -58,9 +57,9 @@ def imported_by_string(source: str) -> Iterator[str]:
             yield from (name.value for name in node.args[:1] if isinstance(name, ast.Constant))
 
 
-def imports_of(module: str, source: str) -> list[str]:
-    """All that a module imports, except what it only forwards to."""
-    return [*imported(source), *(name for name in imported_by_string(source) if name != FORWARDS.get(module))]
+def imports_of(source: str) -> list[str]:
+    """All that a file imports, in either way."""
+    return [*imported(source), *imported_by_string(source)]
 
 
 def height_of(name):
@@ -76,8 +75,7 @@ def height_of(name):
 def upward_imports(file, source):
     """What a file (its path in the package) imports from a box above its own."""
     own = GUESTS.get(file) or HEIGHTS[file.partition("/")[0].removesuffix(".py")]
-    names = imports_of(f"retracker.{file.removesuffix('.py').replace('/', '.')}", source)
-    return [f"{file} imports {name}" for name in names if height_of(name) > own]
+    return [f"{file} imports {name}" for name in imports_of(source) if height_of(name) > own]
 
 
 def test_imports_point_one_way():
@@ -110,7 +108,7 @@ def imports_between(folder, other):
     pairs = []
     for path in sorted((PACKAGE / folder).rglob("*.py")):
         source = path.read_text(encoding="utf-8")
-        names = (*imported(source), *imported_by_string(source))
+        names = imports_of(source)
         pairs += [(path.name, name) for name in names if f"{name}.".startswith(f"retracker.{other}.")]
     return pairs
 
@@ -160,7 +158,7 @@ def import_cycle(sources: dict[str, str]) -> list[str]:
     """A cycle among modules (their sources by name), in which each imports the next; empty if none."""
     graph = TopologicalSorter()
     for module in sources.keys() - LAZY:
-        for name in imports_of(module, sources[module]):
+        for name in imports_of(sources[module]):
             graph.add(module, *modules_behind(name, sources))
     try:
         graph.prepare()
@@ -193,7 +191,7 @@ def test_a_cycle_is_found_however_the_import_is_written(line):
 
 def test_the_records_import_nothing_of_the_package():
     source = (PACKAGE / "types.py").read_text(encoding="utf-8")
-    names = [*imported(source), *imported_by_string(source)]
+    names = imports_of(source)
     assert [name for name in names if name.startswith(("retracker", "importlib"))] == []
 
 

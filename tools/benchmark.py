@@ -47,7 +47,8 @@ from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device, time_when_done
 from retracker.host import num_granted_cores, own_memory_mb
-from retracker.media.video import iterate_video, write_video
+from retracker.media.video import iterate_video
+from retracker.media.video_writer import write_video
 from retracker.options import add_device
 from retracker.shell import find_device
 from retracker.tracking.checks import check_tracker

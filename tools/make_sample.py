@@ -6,7 +6,7 @@ from retracker import SAMPLE_VIDEO
 from retracker.commands.arguments import OneLineParser
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import render_one
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 SEED = 5
 FPS = 12

@@ -33,7 +33,7 @@ from retracker.benchmarks.protocol import Staged, size_of
 from retracker.benchmarks.runner import Evaluation, slug
 from retracker.benchmarks.tracking import FRAMES_PER_SECOND, TrackBenchmark
 from retracker.benchmarks.watched import STRETCH, read_frames
-from retracker.media.video import DRAWN, write_video
+from retracker.media.video_writer import DRAWN, write_video
 from retracker.types import VideoSample
 from retracker.visualize.curves import clean_axes, write_figure
 from retracker.visualize.drawing import DISTINCT

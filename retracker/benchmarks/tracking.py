@@ -30,7 +30,7 @@ from retracker.benchmarks.protocol import (
 from retracker.data.datasets.frames import FrameFolders, Stored
 from retracker.geometry.coords import rescale
 from retracker.media.image import read_frame
-from retracker.media.video import DRAWN, write_video
+from retracker.media.video_writer import DRAWN, write_video
 from retracker.metrics.labelled import Outcomes, outcomes
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.metrics.tracks import (

@@ -41,7 +41,7 @@ from retracker.benchmarks.tracking import (
 )
 from retracker.media.image import write_image
 from retracker.media.sources import FrameSource
-from retracker.media.video import DRAWN, write_video
+from retracker.media.video_writer import DRAWN, write_video
 from retracker.metrics.labelled import SURE, WRONG_FROM, outcomes
 from retracker.types import VideoSample
 from retracker.visualize.panels import draw_side_by_side, spread_evenly

@@ -30,8 +30,9 @@ from retracker.data.recordings import Pairs, Recordings
 from retracker.host import FAILURE
 from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
-from retracker.media.video import DRAWN, write_video
-from retracker.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
+from retracker.media.video_writer import DRAWN, write_video
+from retracker.progress import progress_bar
+from retracker.shell import INTERRUPTED, attempt, check_folder, check_positive, say
 from retracker.types import VideoSample
 from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
 

@@ -17,7 +17,8 @@ from shutil import copyfile
 from retracker import SAMPLE_VIDEO
 from retracker.media.files import existing_file, open_npz
 from retracker.media.labels.formats.deeplabcut import CONFIG
-from retracker.media.video import iterate_video, probe, write_video
+from retracker.media.video import iterate_video, probe
+from retracker.media.video_writer import write_video
 from retracker.shell import check_numbers, load_model, say
 from retracker.study.results.contents import stated_video
 

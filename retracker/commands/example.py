@@ -10,7 +10,7 @@ from retracker.data.arena.open_field import EDGES, PARTS, SIZE, OpenField
 from retracker.media.extracted_frames import VIDEOS, write_labelled_frames, write_portable_configuration
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import Label, StoredVideo
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.shell import say
 
 SEEDS = (29, 57, 11, 33)  # one for each video: these mice stay within the walls, and pass under the shelter

@@ -10,6 +10,7 @@ from retracker.detection.detector import Detector, read_detector
 from retracker.detection.overview import Overview
 from retracker.detection.run import PICTURE, Listener
 from retracker.host import STOPPED
+from retracker.progress import share_bar, with_progress
 from retracker.shell import say
 from retracker.study.batch.tables import parse_names
 
@@ -27,14 +28,14 @@ def run(args: Namespace) -> int:
         names = () if args.landmarks == "none" else parse_names(args.landmarks)
         overrides.append(learning.landmarks_override(names))
 
-    with shell.interruptible() as stop, shell.share_bar("learning") as progress:
+    with shell.interruptible() as stop, share_bar("learning") as progress:
         listener = Listener(
             say=say,
             show=print_overview,
             inform=say,
             progress=progress,
             stop=stop,
-            reading=shell.with_progress,
+            reading=with_progress,
         )
         request = folder, args.labels, args.video, args.earlier, listener, overrides
         try:

@@ -12,6 +12,7 @@ from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE
+from retracker.progress import progress_bar
 from retracker.shell import say
 from retracker.study.results.inputs import is_live, videos_named
 
@@ -38,7 +39,7 @@ def run(args: Namespace) -> None:
 
     results = []
     for source in sources:
-        with shell.progress_bar(f"looking at {source.where}", source.declared(), "frames") as progress:
+        with progress_bar(f"looking at {source.where}", source.declared(), "frames") as progress:
             results.append(detector.find(model, source, progress))
     proposed = propose_among(results, args.count)
     if not any(proposed):

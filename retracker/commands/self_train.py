@@ -24,7 +24,8 @@ from retracker.labelling.teachers import teacher_names, teachers_of
 from retracker.labelling.workspace import Workspace, count_finished_videos, count_labels, films_in
 from retracker.media.files import write_text
 from retracker.options import training_overrides
-from retracker.shell import check_folder, complain, find_device, progress_bar, say
+from retracker.progress import progress_bar
+from retracker.shell import check_folder, complain, find_device, say
 
 OUTCOMES = ("kept", "static", "blank", "too few points")  # of a clip
 TABLE_WIDTH = 110  # characters

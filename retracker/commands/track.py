@@ -13,6 +13,7 @@ from retracker.media.camera import source_name
 from retracker.media.files import folded
 from retracker.media.sources import Window
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
+from retracker.progress import with_progress
 from retracker.shell import say
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
@@ -133,7 +134,7 @@ def print_scenes(given: Video, window: Window, fps: float | None) -> None:
     if is_live(video):
         raise ValueError(f"--scenes: expected a recorded video, got {source_name(video)}")
     source, finder, times = given.open(window, fps), CutFinder(), []
-    for time_s, frame in shell.with_progress(source.timed(), f"scanning {video}", source.declared()):
+    for time_s, frame in with_progress(source.timed(), f"scanning {video}", source.declared()):
         finder.see(frame)
         times.append(time_s)
     say(f"{video}: {len(finder.cuts) + 1} scene{'s' if finder.cuts else ''}")

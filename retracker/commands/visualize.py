@@ -12,6 +12,7 @@ from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced
 from retracker.options import USE_A_POINT
+from retracker.progress import with_progress
 from retracker.results import SparseResult, read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of
@@ -42,7 +43,7 @@ def run(args: Namespace) -> None:
         check_size(result.size, source, path)
     span, style = chosen_span(args, source.window, len(first.tracks)), chosen_style(args, source)
     if args.spacetime:
-        write_spacetime(out, first, style, source, span, args.spacetime, turns, shell.with_progress)
+        write_spacetime(out, first, style, source, span, args.spacetime, turns, with_progress)
         return shell.say(f"wrote {out}")
 
     painters = [painter_of(results[path], style, first) for path in args.tracks]
@@ -56,7 +57,7 @@ def run(args: Namespace) -> None:
         # The truth may know points before their queries.
         truth = args.truth and painter_of(results[args.truth], style, first, first.first_frame)
         overlay = SideBySide(panels=dict(zip(titles, painters, strict=True)), truth=truth)
-    write_overlay(out, overlay, first, source, span, args.sheet or SHEET_FRAMES, shell.with_progress)
+    write_overlay(out, overlay, first, source, span, args.sheet or SHEET_FRAMES, with_progress)
     shell.say(f"wrote {out}")
 
 
@@ -149,7 +150,7 @@ def chosen_style(args: Namespace, source: FrameSource) -> TrackStyle:
     try:
         return TrackStyle(trail=None if trail == "all" else int(trail), dimming=args.dim, zoom=zoom, **style)
     except ValueError as error:  # begins with the name of the field
-        raise ValueError(f"--{error}") from error
+        raise ValueError(f"--{error}".replace("--dimming:", "--dim:")) from error
 
 
 def comparable(stored: Mapping[Path, VideoTracks | SparseResult]) -> dict[Path, VideoTracks]:

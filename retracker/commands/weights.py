@@ -59,8 +59,6 @@ def run_part(args: Namespace) -> int:
     overrides = PARTS[args.action](args)
     check_output(args.out)
     folder = args.out.with_suffix(".run")
-    if (stopped := args.out.with_suffix(".resume")).is_file():
-        say(f"{stopped} is of a run that only release 0.3.0 can finish; this one does not use it")
     cfg = compose_config(
         "train", [*overrides, "ckpt=null", f"paths.output_dir={quoted(folder)}", "resume=auto"]
     )

@@ -34,7 +34,8 @@ from retracker.media.listing import Folder, LocalTree
 from retracker.media.resizing import finest_size, resize
 from retracker.media.series import natural_order
 from retracker.media.sources import FrameSource, open_frames
-from retracker.media.video import has_packets_of_one_size, write_video
+from retracker.media.video import has_packets_of_one_size
+from retracker.media.video_writer import write_video
 from retracker.types import TensorStruct, stack, where
 from retracker.visualize.drawing import to_array
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from retracker.media.dicom import count_dicom_frames, is_dicom
 from retracker.media.image import TiffPages
 from retracker.media.series import natural_order
-from retracker.media.video import DRAWN, read_comment
+from retracker.media.video import read_comment
+from retracker.media.video_writer import DRAWN
 
 PLATE_ENDINGS = frozenset({"dpx", "exr"})
 PICTURE_ENDINGS = PLATE_ENDINGS | frozenset(

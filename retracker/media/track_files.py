@@ -229,12 +229,6 @@ def tracks_of_arrays(path: Path, archive: Mapping[str, np.ndarray]) -> VideoTrac
     return _with_parts(replace(_read_npz(archive), **read_images(archive, path)))
 
 
-def read_tracks(path: str | Path) -> VideoTracks:
-    """``retracker.read_tracks``, which the check of every release's stored files imports from here."""
-    result: VideoTracks = importlib.import_module("retracker.results").read_tracks(path)
-    return result
-
-
 def read_predicted(archive: Mapping[str, np.ndarray]) -> Float[Tensor, "M 3"] | None:
     """The queries and keyframes of an .npz that no person placed. Raises ValueError if they are damaged."""
     if "predicted" not in archive:

@@ -28,9 +28,6 @@ from retracker.media.seeking import SeekTable, has_joint, known_video
 from retracker.media.timing import ANDROID_TAG, UNKNOWN_FPS, Clock, stored_slowdown, usual_rate
 from retracker.media.video_pixels import deep_pixels, is_deep, orientation, rgb_pixels
 from retracker.media.video_streams import as_fraction, is_bare, open_stream, stream_rate
-from retracker.media.video_writer import DRAWN as DRAWN
-from retracker.media.video_writer import VideoWriter as VideoWriter
-from retracker.media.video_writer import write_video as write_video
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them

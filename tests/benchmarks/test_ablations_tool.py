@@ -6,7 +6,7 @@ import numpy as np
 from retracker.benchmarks.synthetic import SyntheticValBenchmark
 from retracker.checkpoint import load
 from retracker.configuration import compose_config, to_dict
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 
 def test_the_table_is_as_computed_by_hand():

@@ -15,7 +15,8 @@ from retracker.checkpoint import load
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_csv, write_tracks_npz
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.results import TrackResult
 
 TEXTS = dict.fromkeys(("text.mp4", "text.png", "broken.npz"), "PK not a zip") | {

@@ -23,7 +23,7 @@ from retracker.data.synthetic.scene import render_frames
 from retracker.media.camera import open_camera
 from retracker.media.image import write_image
 from retracker.media.sparse_tracks import SparseTracks, without_points
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.results.colmap import import_pycolmap
 from retracker.results.views import choose_keyframes
 from retracker.study.batch import one_video

@@ -105,7 +105,7 @@ VISUALIZE = {
     "film.mp4 good.npz --colour mood": "invalid choice: 'mood'",
     "film.mp4 good.npz --zoom 0": "--zoom: expected a whole factor from 1 on, got 0",
     "film.mp4 good.npz --size 0": "--size: expected a positive factor, got 0.0",
-    "film.mp4 good.npz --dim 7": "--dimming: expected a share from 0 to 1, got 7.0",
+    "film.mp4 good.npz --dim 7": "--dim: expected a share from 0 to 1, got 7.0",
     "film.mp4 good.npz --frame 6 --out a.png": "--frame: expected one of the 6 frames",
     "film.mp4 good.npz --frame 1": "--frame: expected --out with the name of an image",
     "film.mp4 good.npz --sheet 0 --out a.png": "--sheet: expected a positive number",

@@ -17,7 +17,8 @@ from open_files import held_open
 
 from retracker import OnlineTracker, host, read_tracks
 from retracker.media.files import lock_file
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.study.batch import writing
 from retracker.tracking import journal
 

@@ -12,7 +12,7 @@ from stand_in_gpu import GPU, StandInGpu
 from retracker import devices, load, shell
 from retracker.__main__ import main
 from retracker.data.sprites import Sprites
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.options import training_overrides
 from retracker.stages import pipeline
 from retracker.study.batch import points

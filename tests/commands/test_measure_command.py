@@ -9,7 +9,8 @@ import torch
 from PIL import Image
 
 import retracker
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 
 
 def rows_of(path):

@@ -14,7 +14,8 @@ import pytest
 from retracker import host, summarise
 from retracker.media.files import lock_file, write_npz
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.study.results.following import follow_videos, planned_names
 
 TRACK = "track study --points 0,30,30 --names back --save npz,csv --out study/tracks --jobs 1"

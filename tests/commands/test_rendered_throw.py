@@ -10,7 +10,7 @@ import torch
 
 import retracker
 from retracker.__main__ import main
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 G, VX, VY = 9.81, 3.0, 4.0  # m/s² and m/s
 START = (60.0, 270.0)  # px

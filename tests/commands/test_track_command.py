@@ -14,11 +14,13 @@ import pytest
 import torch
 from small_net import small_dino_net
 
-from retracker import shell, track
+from retracker import track
 from retracker.checkpoint import save_safetensors
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, write_tracks_csv
-from retracker.media.video import iterate_timed, probe, read_video, write_video
+from retracker.media.video import iterate_timed, probe, read_video
+from retracker.media.video_writer import write_video
+from retracker.progress import progress_bar, share_bar
 from retracker.results import TrackResult, read_tracks
 
 CLIP = Path("out/clip_tracks")
@@ -195,7 +197,7 @@ def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch
 
 def test_the_time_of_compiling_is_left_out_of_the_speed(capsys, monkeypatch):
     monkeypatch.setattr("retracker.progress.time", SimpleNamespace(monotonic=iter([0, 30, 60, 90]).__next__))
-    with shell.progress_bar("tracking", 9, "frames", "compiling") as step:
+    with progress_bar("tracking", 9, "frames", "compiling") as step:
         step(), step(), step()
     first, _, last = capsys.readouterr().err.splitlines()
     assert first == "tracking: 1 frames of 9, compiling" and last.endswith("frames/s, 0:03:00 left")
@@ -203,7 +205,7 @@ def test_the_time_of_compiling_is_left_out_of_the_speed(capsys, monkeypatch):
 
 def test_a_share_is_counted_without_its_total(capsys, monkeypatch):
     monkeypatch.setattr("retracker.progress.LINE_EVERY", 0.0)
-    with shell.share_bar("learning") as report:
+    with share_bar("learning") as report:
         report(0.0), report(0.01)
     assert capsys.readouterr().err == "learning: 1 %\n"
 

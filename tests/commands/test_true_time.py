@@ -10,7 +10,8 @@ import pytest
 
 import retracker
 from retracker.media.sources import Window, open_frames
-from retracker.media.video import probe, write_video
+from retracker.media.video import probe
+from retracker.media.video_writer import write_video
 
 FRAMES = np.random.default_rng(0).integers(0, 255, (4, 64, 64, 3), np.uint8)
 

@@ -9,7 +9,8 @@ import pytest
 import torch
 
 from retracker.media.image import write_image
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.results import read_tracks
 from retracker.study.batch import studies
 from retracker.study.batch.options import TrackOptions

@@ -10,7 +10,8 @@ from PIL import Image
 
 from retracker.media.image import read_image
 from retracker.media.track_files import write_tracks_csv
-from retracker.media.video import probe, read_video, write_video
+from retracker.media.video import probe, read_video
+from retracker.media.video_writer import write_video
 from retracker.results import TrackResult, read_tracks
 from retracker.results.rendering import MAX_GIF_FRAMES
 from retracker.visualize.drawing import GAP_PX

@@ -9,7 +9,7 @@ from retracker.benchmarks.tracks_folder import TracksFolderBenchmark
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.stream import RecordingSource, TrainingStream, Window
 from retracker.host import DataFault
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 SIZE = np.array([64, 32])  # width, height
 PIXELS = np.array([(10.3, 5.1), (30.7, 20.2), (50.2, 28.9)]) + np.arange(8)[:, None, None] * [1.1, 0]  # T N 2

@@ -20,7 +20,7 @@ from retracker.data import safe_pickle
 from retracker.data.datasets.kubric import KEpic, Kubric
 from retracker.data.datasets.tapvid import TapVid
 from retracker.data.datasets.tracks_folder import PseudoLabels, TracksFolder
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 ONES = np.ones((3, 2), bool)
 

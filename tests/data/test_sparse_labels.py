@@ -10,7 +10,7 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.excerpts import Excerpts
 from retracker.data.recordings import NoUsablePoints, frames_across
 from retracker.data.stream import RecordingSource, Window
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 LENGTH = 60
 

@@ -26,7 +26,7 @@ from retracker.data.warped_images import (
 from retracker.geometry.coords import sample_image
 from retracker.geometry.homography import thin_plate_moves
 from retracker.media.image import write_image
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 STRONG = Warping(zoom=1.5, turn=40, scale=0.5, stretch=0.3, shift=0.3, tilt=0.25, bend=0.06)
 GENTLE = Warping(zoom=1.2, turn=20, scale=0.2, stretch=0.1, shift=0.1, tilt=0.1, bend=0.03)

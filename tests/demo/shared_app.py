@@ -3,7 +3,8 @@
 import pytest
 from test_demo_browser import serving, wait
 
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 
 NUM_VIDEOS = 24
 

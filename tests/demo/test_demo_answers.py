@@ -15,7 +15,8 @@ from retracker.demo.curves import curves_json
 from retracker.demo.spreading import spread_next
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
 from retracker.detection.spreading import REACH
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.results import TrackResult
 from retracker.results.review import doubtful_mask
 from retracker.study.project.clips import open_clip

@@ -11,7 +11,8 @@ import torch
 from packed_points import unpacked
 
 import retracker
-from retracker.media.video import probe, write_video
+from retracker.media.video import probe
+from retracker.media.video_writer import write_video
 from retracker.results import TrackResult, read_tracks
 
 WIDTH, HEIGHT = 128, 96

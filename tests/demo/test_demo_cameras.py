@@ -18,7 +18,7 @@ from test_demo_summary import Study, walk  # noqa: F401
 import retracker
 from retracker.__main__ import main
 from retracker.media.files import sample_of
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 # ruff: noqa: F811 -- the fixtures are arguments, too
 

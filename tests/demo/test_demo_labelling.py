@@ -23,7 +23,7 @@ from retracker.demo.workspace import Workspace
 from retracker.detection.labels.reading import UNREAD_WORK, read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.study.errors import UserError
 from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import Project

@@ -13,7 +13,8 @@ import torch
 from packed_points import unpacked
 from PIL import Image
 
-from retracker.media.video import read_frames, write_video
+from retracker.media.video import read_frames
+from retracker.media.video_writer import write_video
 from retracker.results import read_tracks
 from retracker.study.project.clips import open_clip
 

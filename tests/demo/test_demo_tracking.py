@@ -10,7 +10,8 @@ from packed_points import unpacked
 
 from retracker.demo.downloads import FORMATS, write_download
 from retracker.demo.worker import Worker
-from retracker.media.video import iterate_timed, probe, read_video, write_video
+from retracker.media.video import iterate_timed, probe, read_video
+from retracker.media.video_writer import write_video
 from retracker.results import read_tracks
 from retracker.study.errors import UserError
 from retracker.study.project.clips import FrameCache, open_clip

@@ -9,7 +9,7 @@ import pytest
 import torch
 from test_demo_browser import address, chromium, errors, on_screen, wait  # noqa: F401 -- fixtures
 
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
 from foreign_files import NUM_FRAMES, SCORER, sleap_labels, walk, write_csv, write_metadata, write_sleap

@@ -9,7 +9,7 @@ import torch
 from test_demo_study import RULER, start  # noqa: F401
 
 import retracker
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
 from foreign_files import NUM_FRAMES, SCORER, walk, write_csv

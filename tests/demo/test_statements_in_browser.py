@@ -10,7 +10,7 @@ from test_demo_browser import address, chromium, errors  # noqa: F401 -- fixture
 from test_setups_in_browser import make_app, new_tab, tab  # noqa: F401
 
 import retracker
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
 from foreign_files import NUM_FRAMES, SCORER, walk, write_csv

@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 
 import retracker
-from retracker.media.video import VideoWriter
+from retracker.media.video_writer import VideoWriter
 from retracker.visualize.drawing import to_image
 
 PARTS = ("head", "tail", "left_foot", "right_foot")

@@ -11,7 +11,7 @@ from retracker.detection.body import CropLimits, learn_body
 from retracker.detection.labels.frames import LabelledFrame
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.views import Example, Views, ViewSettings
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 BODY = learn_body(walk(6).reshape(-1, 4), 128, CropLimits(max_pixels=45000, min_length=64, margin=0.3))
 PLAIN = ViewSettings(

@@ -13,7 +13,7 @@ from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.run import Listener
 from retracker.media.image import read_image, write_image
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 PARTS = {"nose": 16, "leftear": 7 - 7j, "rightear": 7 + 7j, "tail": -16}
 CORNERS = {"corner_a": 5 + 5j, "corner_b": 315 + 5j, "corner_c": 315 + 235j}

@@ -6,7 +6,7 @@ import torch
 
 from retracker.benchmarks.protocol import Tracked
 from retracker.media.image import as_video
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 
 def numbered(num_frames, side=256):

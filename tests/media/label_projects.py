@@ -5,7 +5,8 @@ import pytest
 import torch
 
 from retracker.media.image import write_image
-from retracker.media.video import read_frames, write_video
+from retracker.media.video import read_frames
+from retracker.media.video_writer import write_video
 from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import write_project
 from retracker.study.project.session import Session

@@ -13,7 +13,8 @@ from retracker import Label, StoredVideo, TrackResult, read_labels
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.formats import sleap
-from retracker.media.video import read_frames, write_video
+from retracker.media.video import read_frames
+from retracker.media.video_writer import write_video
 
 SPOT = 20, 5  # in the stored pixels
 

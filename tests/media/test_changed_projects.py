@@ -6,7 +6,8 @@ from label_projects import centre, deeplabcut, film, sleap_project
 from retracker import read_labels
 from retracker.detection.labels.reading import UNUSED_VIDEO, read_labelled_frames
 from retracker.media.labels.formats.deeplabcut import read_table, write
-from retracker.media.video import read_frames, write_video
+from retracker.media.video import read_frames
+from retracker.media.video_writer import write_video
 
 
 def project_of(path, video, t=1):

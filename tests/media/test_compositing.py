@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from retracker.media.track_formats import TRACK_FORMATS, write_tracks
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.results import TrackResult
 
 NAMES = ('the "nose" {left\\', "=1+1 🐭")

@@ -9,7 +9,8 @@ from PIL import Image
 from retracker.media.folders import pictures_in, videos_in
 from retracker.media.image import write_image
 from retracker.media.sources import FrameStream, VideoFile, Window, open_frames, rgb
-from retracker.media.video import iterate_timed, read_video, write_video
+from retracker.media.video import iterate_timed, read_video
+from retracker.media.video_writer import write_video
 
 VIDEO = torch.randint(0, 255, (7, 3, 16, 24), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
 

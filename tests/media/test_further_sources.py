@@ -9,7 +9,8 @@ from retracker import read_labels
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.labels.sources import DAMAGED_IMAGE, MISSING_IMAGE
 from retracker.media.image import write_image
-from retracker.media.video import read_frames, write_video
+from retracker.media.video import read_frames
+from retracker.media.video_writer import write_video
 
 CROP = 8, 56, 4, 40
 

@@ -15,7 +15,8 @@ from retracker.media.labels import reading
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import LabelledVideo
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.study.project.clips import open_clip
 from retracker.study.project.project_file import write_project
 from retracker.study.project.session import Session

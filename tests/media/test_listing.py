@@ -23,7 +23,7 @@ from retracker.labelling.labeller import folder_name
 from retracker.labelling.workspace import films_in
 from retracker.media.listing import find_videos, videos_below
 from retracker.media.sources import WHOLE, open_frames
-from retracker.media.video import DRAWN, write_video
+from retracker.media.video_writer import DRAWN, write_video
 from retracker.study.project.sources import contents_of
 from retracker.study.results.inputs import recordings_below, videos_named
 

@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from retracker.media.camera import open_camera
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 
 
 def test_a_file_gives_its_frames_in_order_with_times_that_grow_from_0(tmp_path):

@@ -13,9 +13,9 @@ from av.stream import Disposition
 from retracker.media import video as video_module
 from retracker.media.camera import open_camera
 from retracker.media.resizing import with_square_pixels
-from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video, write_video
+from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video
 from retracker.media.video_pixels import FULL_CHROMA
-from retracker.media.video_writer import FOR_WATCHING
+from retracker.media.video_writer import FOR_WATCHING, write_video
 
 
 def x264(options):

@@ -15,7 +15,8 @@ from napari_builtins.io import csv_to_layer_data, napari_write_points
 
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.reading import read_labels
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.napari.confidence import CHECK, ConfidenceThreshold
 from retracker.napari.films import get_film_reader
 from retracker.napari.widget import TrackPoints

@@ -14,7 +14,7 @@ from retracker.checkpoint.settings import config_to_train
 from retracker.data.arena import departed
 from retracker.data.arena.thrown import Thing, paint
 from retracker.data.sprites import Sprites
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.training.parts import steerer
 from retracker.training.weight_files import with_part
 

@@ -17,7 +17,7 @@ from retracker.commands import part_options
 from retracker.commands.arguments import PARSE
 from retracker.configuration import compose_config, to_dict
 from retracker.data.sprites import Sprites
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.models import ops, semantics
 from retracker.models.refiner import Refiner
 from retracker.training.parts.refiner import clips, examples, training

@@ -14,7 +14,7 @@ from retracker.checkpoint.settings import with_settings
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.finishing import build_selection, with_stages_on_trial
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.training.parts import selection
 from retracker.training.parts.held_out import Scores
 from retracker.training.weight_files import reconfigured, with_part

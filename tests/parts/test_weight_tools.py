@@ -15,7 +15,7 @@ from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.commands import part_options
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.videos import UnlabelledVideos
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.shell import INTERRUPTED
 from retracker.stages.encoding import zoomed_size
 from retracker.train import build_module

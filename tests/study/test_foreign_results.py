@@ -12,7 +12,7 @@ import torch
 
 from retracker import Setup, summarise
 from retracker.media.track_files import write_tracks_npz
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.study.table.study_videos import study_videos
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))

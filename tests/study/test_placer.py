@@ -14,7 +14,7 @@ import pytest
 from retracker import Circle, Polygon, Scale, Setup
 from retracker.commands.example import NUM_FRAMES, SEEDS
 from retracker.data.arena.open_field import OpenField
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.study.setup import backgrounds, placer
 from retracker.study.setup.backgrounds import background_of, decoded, sampled_frames
 from retracker.study.setup.placements import IDENTITY, Finding, Similarity

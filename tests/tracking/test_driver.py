@@ -6,7 +6,8 @@ import torch
 import retracker
 from retracker.media.labels.records import Label
 from retracker.media.sources import open_frames
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.tracking import reading
 from retracker.tracking.driver import Driver
 from retracker.tracking.keyframes import Keyframes

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.tracking.live import LiveTracker
 from retracker.tracking.online import OnlineTracker
 

@@ -26,7 +26,7 @@ from retracker.backends.batch import Batch, Request, current_place
 from retracker.backends.capacities import Capacities
 from retracker.backends.stacking import for_each_video, stacked, unstacked
 from retracker.geometry.coords import holding_constants
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.tracking.several import are_videos, queries_of_each
 from retracker.types import Queries
 

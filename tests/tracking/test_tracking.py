@@ -12,7 +12,8 @@ import retracker
 from retracker.matching.matcher import grid_points
 from retracker.media.resizing import resize, working_size
 from retracker.media.sources import FrameStream
-from retracker.media.video import read_video, write_video
+from retracker.media.video import read_video
+from retracker.media.video_writer import write_video
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.network import above_threshold
 from retracker.stages.encoding import SMALLEST, tracking_size

@@ -20,7 +20,7 @@ from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import compose_config, to_dict
 from retracker.finishing import fitting_of
 from retracker.host import STOPPED
-from retracker.media.video import write_video
+from retracker.media.video_writer import write_video
 from retracker.stages.tracker import FITTED_PARTS, missing_stages
 from retracker.train import clips_per_step, configure_net, main
 from retracker.training.parts import calibration, steerer, verifier

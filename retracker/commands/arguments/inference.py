@@ -231,7 +231,7 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--spacetime", type=int, metavar="K", help=block)
     turn = "degrees from which --spacetime is seen; a video swings between two (default: 40, or 15,65)"
     add("--turn", metavar="A[,B]", help=turn)
-    add("--dim", "--dimming", type=float, default=0.25, help="fade the video, 0..1")
+    add("--dim", type=float, default=0.25, help="fade the video, 0..1")
     add("--zoom", type=int, help="integer zoom (default: enough to see small videos)")
     add("--size", type=float, default=1.0, help="scale of marks and trails")
     add("--no-legend", dest="legend", action="store_false", help="no colour legend and no point ids")

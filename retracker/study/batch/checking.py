@@ -5,7 +5,7 @@ from torch import Tensor, nn
 
 from retracker import shell
 from retracker.media.sources import FrameSource, Window
-from retracker.progress import Stage
+from retracker.progress import Stage, progress_bar
 from retracker.results import TrackResult
 from retracker.study.batch import points
 from retracker.study.batch.options import TrackOptions
@@ -28,7 +28,7 @@ def run(
     """The checked result; as it was, if the check is interrupted."""
     driver = Driver(points.online_tracker(args, model), source, stop, journal)
     steps = driver.check(result, keyframes_to_check(result, source.window), at_once=args.points_per_chunk)
-    bar = shell.progress_bar(
+    bar = progress_bar(
         f"checking {source.where}", steps.total, "frames", earlier=steps.earlier, stage=Stage.CHECKING
     )
     with points.precision(args, model), bar as progress:

@@ -12,7 +12,7 @@ from torch import Tensor
 from retracker.media.camera import open_camera, source_name
 from retracker.media.sources import FrameStream, Window
 from retracker.media.timing import UNKNOWN_FPS
-from retracker.media.video import VideoWriter
+from retracker.media.video_writer import VideoWriter
 from retracker.tracking.live import FrameGrabber
 
 

@@ -20,7 +20,7 @@ from retracker.host import FAILURE
 from retracker.media.camera import source_name
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.memory import FUSED_POSITION_BYTES, POSITION_BYTES
-from retracker.progress import Stage
+from retracker.progress import Stage, with_progress
 from retracker.results.colmap import import_pycolmap
 from retracker.shell import Stop, say
 from retracker.study.batch import detecting, jobs, points, writing
@@ -80,7 +80,7 @@ class Batch:
         elif num_jobs > 1:
             say(f"{len(self.videos)} videos, {num_jobs} at a time")
         if len(self.videos) > 1 and not any(is_live(video.where) for video in self.videos):
-            indices = shell.with_progress(range(len(self.videos)), "looking at the videos", unit="videos")
+            indices = with_progress(range(len(self.videos)), "looking at the videos", unit="videos")
             workloads = [Workload() if stop() else self.workload(n) for n in indices]
             self.forecast = Forecast(workloads, num_jobs)
             self.demands = {n: one.demand for n, one in enumerate(workloads) if one.demand}

@@ -15,7 +15,7 @@ from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.memory import format_bytes, free_memory
-from retracker.progress import Stage
+from retracker.progress import Stage, progress_bar
 from retracker.results import TrackResult, read_dense_tracks
 from retracker.study.batch import tables
 from retracker.study.batch.options import TrackOptions
@@ -125,6 +125,4 @@ def tracking_bar(
 ) -> AbstractContextManager[Callable[[], None]]:
     if earlier:
         shell.say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
-    return shell.progress_bar(
-        f"tracking {source.where}", total, "frames", waiting, earlier, stage=Stage.TRACKING
-    )
+    return progress_bar(f"tracking {source.where}", total, "frames", waiting, earlier, stage=Stage.TRACKING)

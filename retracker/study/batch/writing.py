@@ -14,7 +14,7 @@ from retracker.media.sources import FrameSource
 from retracker.media.sparse_tracks import SparseTracks
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
 from retracker.media.tracked_images import write_index
-from retracker.progress import Stage
+from retracker.progress import Stage, with_progress
 from retracker.results.saving import as_stored, save_tracks
 from retracker.results.tracked_frames import Progress, silently
 from retracker.shell import FAILURES, Stop, say
@@ -40,7 +40,7 @@ def write_result(
         return stop() == STOPPED and bool(contents.run)
 
     def drawing(frames: Iterable, title: str, total: int) -> Iterator:
-        for frame in shell.with_progress(frames, f"{title} {files.name}", total, stage=Stage.DRAWING):
+        for frame in with_progress(frames, f"{title} {files.name}", total, stage=Stage.DRAWING):
             if is_ended():
                 raise InterruptedError
             yield frame
