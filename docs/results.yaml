@@ -1,7 +1,7 @@
 # The measured figures of the manual. After a change, run: python tools/result_tables.py
 #
 # Each entry is one table. A page shows it between the lines <!-- results: NAME --> and <!-- end of results -->.
-# Cells are copied as they are written; "" is an empty one.
+# Cells are copied as they are written; "" is an empty one. To show a cell in a second table, name it with &NAME, and write *NAME there.
 
 badja:
   method: >-
@@ -10,23 +10,24 @@ badja:
   machine: one core of an AMD EPYC
   columns: [tracker, "delta_seg: % near the joint", "delta_3px: % within 3 pixels"]
   rows:
-    - ["`tiny`", 59.6, 19.4]
-    - ["`dino`", 71.2, 20.9]
-    - ["`small`", 70.9, 21.2]
-    - [Lucas-Kanade, 42.4, 7.2]
-    - ["CoTracker (2023), on the original data", 64.6, 17.6]
+    - ["`tiny`", &badja_tiny 59.6, 19.4]
+    - ["`dino`", &badja_dino 71.2, 20.9]
+    - ["`small`", &badja_small 70.9, 21.2]
+    - [Lucas-Kanade, &badja_flow 42.4, 7.2]
+    - ["CoTracker (2023), on the original data", &badja_cotracker 64.6, 17.6]
 
 davis:
   method: >-
     python -m retracker.eval benchmark=tapvid_davis benchmark.max_frames=32 benchmark.resolution=native, on the ten videos that
-    the model card names, and for the first column of figures on the other 20, without the gates
+    the model card names, with the shipped weights and the default settings, once each; the first column of figures is of the
+    other 20 videos, and of the weights without their gates
   machine: x86 CPU
-  columns: [tracker, AJ on the other 20, AJ on the ten, delta_avg on the ten, OA on the ten]
+  columns: [tracker, "AJ on the other 20, without the gate", AJ on the ten, delta_avg on the ten, OA on the ten]
   rows:
-    - ["`tiny`", 68.2, 72.7, 83.1, 90.1]
-    - ["`dino`", 70.0, 74.4, 83.6, 92.6]
-    - ["`small`", 69.4, 73.4, 83.8, 93.2]
-    - [Lucas-Kanade, "", 57.6, 70.0, 76.9]
+    - ["`tiny`", 68.2, &davis_tiny 72.7, 83.1, 90.1]
+    - ["`dino`", 70.0, &davis_dino 74.4, 83.6, 92.6]
+    - ["`small`", 69.4, &davis_small 73.4, 83.8, 93.2]
+    - [Lucas-Kanade, "", &davis_flow 57.6, 70.0, 76.9]
 
 causes:
   method: >-
@@ -60,9 +61,9 @@ models:
   machine: two otherwise idle cores of an Intel Xeon at 2.0 GHz; the median of three runs
   columns: [weights, network, file, frames/s]
   rows:
-    - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, 10.4]
-    - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, 2.2]
-    - ["`small`", "a ResNet-18 and the same DINOv2-S, with a wider refiner", 18.4 MB, 1.2]
+    - ["`tiny`", "a CNN derived from XFeat, with 2.7 million parameters in all", 5.5 MB, &speed_tiny 10.4]
+    - ["`dino`", "`tiny`, with a frozen DINOv2-S that is downloaded on first use", 5.7 MB, &speed_dino 2.2]
+    - ["`small`", "a ResNet-18 and the same DINOv2-S, with a wider refiner", 18.4 MB, &speed_small 1.2]
 
 eight:
   method: >-
@@ -90,7 +91,7 @@ further:
     - [look-alikes, 2, 70.6 / 18.6, 77.3 / 13.4, 42.7 / 17.3]
     - [small and fast, 2, 92.5 / 2.5, 95.0 / 0.0, 50.0 / 42.5]
     - [tissue and materials, 1, 100.0 / 0.0, 100.0 / 0.0, 100.0 / 0.0]
-    - [mean of the videos, 12, 64.1 / 8.9, 71.5 / 8.6, 39.7 / 32.5]
+    - [mean of the videos, 12, &test_tiny 64.1 / 8.9, &test_dino 71.5 / 8.6, &test_flow 39.7 / 32.5]
     - [mean of these kinds, "", 72.1 / 7.9, 77.5 / 8.0, 45.8 / 28.5]
 
 dogman:
@@ -122,6 +123,14 @@ ablations:
     - ["no verifier", -0.8 ± 1.9, +0.6 ± 1.1, +2.6 ± 3.0, +5.3 ± 6.5, +7.7 ± 6.6]
     - ["no motion layers, small objects or verifier", -1.0 ± 2.4, -21.4 ± 29.0, +22.2 ± 17.8, +3.1 ± 14.0, +12.7 ± 13.2]
     - ["no patch alignment: only the network and turning", -5.1 ± 3.0, -18.0 ± 27.6, +22.3 ± 18.5, +3.3 ± 13.9, +10.8 ± 10.2]
+
+projects:
+  method: >-
+    retracker learn with the defaults of release 0.7.0, once on each project; the mean of the projects
+  machine: not recorded
+  columns: [detectors of `retracker learn`, "% right", "% wrong"]
+  rows:
+    - [on eleven projects of other people, 83, 6]
 
 detector:
   method: >-
@@ -191,3 +200,14 @@ reconstruction:
     - ["", SIFT, 24 of 24, "1,293", 5.4, 0.59, 15]
     - [towards a toy frog, tracks, 17 of 17, 348, 14.4, 0.41, 1]
     - ["", SIFT, 17 of 17, "4,365", 9.0, 0.49, 28]
+
+overview:
+  method: the cells of badja, davis, further and models
+  machine: as there
+  columns: [tracker, "BADJA: % near the joint", "DAVIS: average Jaccard", "test videos: % right / wrong", frames/s]
+  rows:
+    - ["`tiny`", *badja_tiny, *davis_tiny, *test_tiny, *speed_tiny]
+    - ["`dino`", *badja_dino, *davis_dino, *test_dino, *speed_dino]
+    - ["`small`", *badja_small, *davis_small, "", *speed_small]
+    - ["Lucas-Kanade, the classical tracker", *badja_flow, *davis_flow, *test_flow, ""]
+    - ["CoTracker (2023)", *badja_cotracker, "", "", ""]
