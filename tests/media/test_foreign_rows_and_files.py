@@ -59,6 +59,50 @@ def test_fijis_summary_is_refused(read):
         read([(1, "", 0, 10, 20), (2, "", 0, 30, 20), (3, "Mean", 0, 20, 20)], " ,Label,Area,X,Y")
 
 
+@pytest.mark.parametrize(
+    ("num_frames", "title"), [(1, ""), (1, "Mean"), (3, ""), (3, "keskiarvo"), (2, "Average:")]
+)
+@pytest.mark.parametrize("has_deviation", [False, True])
+def test_a_row_of_averages_is_refused_whatever_its_title(read, num_frames, title, has_deviation):
+    rows = [*clicks(num_frames), summary(title, np.mean, clicks(num_frames))]
+    rows += [("SD", 0, 7.5, 9.5)] * has_deviation
+    with pytest.raises(ValueError, match=f"line {4 * num_frames + 2}: this row is the average"):
+        read([(*numbers, name) for name, *numbers in rows], "t,x,y,name")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "t,x,y\n0,1,2\n1,3,4\n5,5,10\n2,3,5.33",
+        " ,X,Y,Slice\n1,1,2,1\n2,3,4,1\n3,5,9,1\n,3,5,1",
+        " ,Track n,Slice n,X,Y\n1,1,1,1,2\n2,1,2,3,4\n3,1,6,5,9\n,1,3,3,5",
+        "index,axis-0,axis-1\n0,1,2\n1,3,4\n2,5,9\n,3,5",
+        "track,frame_idx,n.x,n.y,t.x,t.y\na,0,1,2,,\na,1,3,4,1,1\na,2,5,9,3,3\n,1,3,5,2,2",
+        "mass A\nt,frame,pixelx,pixely\n0,0,1,2\n0.1,1,3,4\n0.5,5,5,9\n0.2,2,3,5",
+    ],
+    ids=["plain", "Fiji", "Manual Tracking", "napari", "SLEAP", "Tracker"],
+)
+def test_an_untitled_average_is_refused_in_every_kind_of_table(tmp_path, text):
+    (table := tmp_path / "a.csv").write_text(text)
+    with pytest.raises(ValueError, match="this row is the average"):
+        read_queries(table)
+    table.write_text(text.rpartition("\n")[0])
+    assert len(read_queries(table).queries) >= 3
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [(0, 0, 0, "a"), (2, 2, 2, "a"), (10, 10, 10, "a"), (4, 4, 4, "a")],
+        [(0, 5, 5, ""), (2, 5, 5, ""), (10, 5, 5, ""), (4, 5, 5, "")],
+        [(0, 0, 0, ""), (0, 8, 0, ""), (0, 0, 8, ""), (0, 8, 8, ""), (0, 4, 4, "")],
+    ],
+    ids=["a keyframe in between", "a point at rest", "corners and their centre"],
+)
+def test_a_point_may_lie_at_the_mean_of_the_others(read, rows):
+    assert len(read(rows, "t,x,y,name").queries) == len(rows)
+
+
 def test_the_centre_of_an_arena_is_a_point(read):
     corners = [(f"corner{x}{y}", 0, x, y) for x in (0, 90) for y in (0, 50)]
     assert len(read([*corners, ("centre", 0, 45, 25)]).queries) == 5

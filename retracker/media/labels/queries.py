@@ -24,7 +24,7 @@ from retracker.media.labels.records import (
     listed,
     stem_of,
 )
-from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.summaries import refuse_average, refuse_summary
 from retracker.media.labels.table_checks import (
     IMAGES,
     other_image,
@@ -213,13 +213,16 @@ def _table(
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
     refuse_summary(path, zip(table.lines.tolist(), table.texts.get(table.names[0], ()), strict=False))
+    point_names = table.texts.get(NAME, [""] * len(rows))
+    if columns == COLUMNS:
+        refuse_average(path, table.lines.tolist(), rows, point_names)
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"
         raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
     return _Table(
         torch.from_numpy(rows),
-        table.texts.get(NAME, [""] * len(rows)),
+        point_names,
         table.texts.get(INDIVIDUAL, []),
         table.lines.tolist(),
         stated,

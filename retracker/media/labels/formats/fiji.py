@@ -27,7 +27,7 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.stored_pixels import TURNED, orientations_of
-from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.summaries import refuse_average_in, refuse_summary
 from retracker.media.labels.video_columns import videos_of_rows
 from retracker.media.text_tables import Row, Sheet
 
@@ -104,6 +104,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     rows = list(sheet.rows())
     # Results > Summarize names its rows in the column Label.
     refuse_summary(sheet.path, ((row.line, row.text(place)) for row in rows for place in (0, title)))
+    refuse_average_in(sheet, frame, (x, y), name)
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = parts_of([row.text(name) for row in rows], animals)
     videos, unread = videos_of_rows(sheet, rows)
@@ -229,6 +230,7 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     if frame is None:
         raise sheet.mistake("expected Manual Tracking's column Slice n°")
     x, y = sheet.place("x"), sheet.place("y")
+    refuse_average_in(sheet, frame, (x, y), None)
     rows = list(sheet.rows())
     videos, unread = videos_of_rows(sheet, rows)
     names = _of_tracks(rows, videos, track, sheet.find("name"))

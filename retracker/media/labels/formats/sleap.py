@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import product
+from itertools import islice, product
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
 from types import ModuleType
@@ -38,7 +38,7 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.stored_pixels import as_stored
-from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.summaries import refuse_average_in, refuse_summary
 from retracker.media.pandas_hdf import MAX_CELLS
 from retracker.media.text_tables import Row, Sheet
 
@@ -321,6 +321,8 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
     individuals = tuple(dict.fromkeys(row.text(track) for row in sheet.rows()))
     analysed = _video_in_name(sheet.path)
     refuse_summary(sheet.path, ((row.line, row.text(track)) for row in sheet.rows()))
+    coordinates = [place for row in islice(sheet.rows(), 1) for node in nodes_of(row) for place in node[1:3]]
+    refuse_average_in(sheet, frame, coordinates, sheet.find("node", "track"))
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():

@@ -23,7 +23,7 @@ from retracker.media.labels.records import (
     other_length,
 )
 from retracker.media.labels.resolving import Wanted, resolve
-from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.summaries import refuse_average_in, refuse_summary
 from retracker.media.resizing import Size
 from retracker.media.sources import VideoFile
 from retracker.media.text_tables import Sheet
@@ -183,6 +183,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     if len(xs) > 1 and columns.count("t") == 1 and columns.index("t") > xs[0]:
         raise sheet.mistake("expected t first; if columns were moved, the names above them may not fit")
     refuse_summary(sheet.path, ((row.line, row.text(0)) for row in sheet.rows()))
+    refuse_average_in(sheet, frames[0], xs + ys, None)
     names = _titles(sheet.above, len(xs))
     tracks = list(zip(names, frames * (len(xs) // len(frames)), xs, ys, strict=True))
     labels = (
