@@ -6,7 +6,7 @@ from pathlib import Path
 
 from retracker import shell
 from retracker.detection.detector import read_detector
-from retracker.detection.proposals import propose_among
+from retracker.detection.proposals import learnt_frames_of, propose_among
 from retracker.detection.proposed_frames import write_frames
 from retracker.media.labels.deeplabcut_config import write_configuration
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
@@ -41,9 +41,13 @@ def run(args: Namespace) -> None:
     for source in sources:
         with progress_bar(f"looking at {source.where}", source.declared(), "frames") as progress:
             results.append(detector.find(model, source, progress))
-    proposed = propose_among(results, args.count)
+    labelled = [
+        learnt_frames_of(detector, stem, source.images) for stem, source in zip(stems, sources, strict=True)
+    ]
+    proposed = propose_among(results, args.count, labelled)
     if not any(proposed):
-        raise ValueError("the detector finds no animal in these videos; label frames of your own choice")
+        cause = "the detector finds no animal in the unlabelled frames of these videos"
+        raise ValueError(f"{cause}; label frames of your own choice")
 
     for stem, source, result, frames in zip(stems, sources, results, proposed, strict=True):
         if frames:

@@ -1,29 +1,39 @@
 """The frames most worth labelling: those in which a detector is unsure, and that differ from each other."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path, PurePosixPath
 
 import numpy as np
 from jaxtyping import Float
 
 from retracker.detection.body import as_complex
+from retracker.detection.detector import Detector
+from retracker.media.files import folded
+from retracker.media.labels.records import folder_of, stem_of
 from retracker.media.track_files import frame_numbers
 from retracker.types import VideoTracks
 
 MAX_CONSIDERED = 2000  # frames, at even distances
 MOMENT = 0.3  # of an even distance between the proposals: frames that are nearer teach much the same
 ABSENT = 0.01  # confidence below which no point is even guessed
+# How a detector names a video's frame, and an image that was extracted from one.
+NUMBERED, EXTRACTED = re.compile(r"(.*), frame (\d+)(?:_\d+)?"), re.compile(r"(?:img|frame)(\d+)\.")
 
 
-def propose(result: VideoTracks, count: int = 5) -> list[int]:
+def propose(result: VideoTracks, count: int = 5, labelled: Collection[int] = ()) -> list[int]:
     """The numbers of up to ``count`` frames that are most worth labelling, given a detector's tracks.
 
     Each is a doubtful frame whose posture is like that of many other doubtful ones, and unlike those chosen
-    before it. Frames without any animal are not proposed.
+    before it. Frames without any animal are not proposed, and neither are the ``labelled`` ones and those
+    that have a keyframe.
     """
-    return propose_among([result], count)[0]
+    return propose_among([result], count, [labelled])[0]
 
 
-def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]:
+def propose_among(
+    results: Sequence[VideoTracks], count: int, labelled: Sequence[Collection[int]] = ()
+) -> list[list[int]]:
     """As ``propose``, for several videos: ``count`` frames in all, in a list for each.
 
     The videos may have different points. Postures are compared by the names that all of them have.
@@ -33,7 +43,7 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
     places = [
         (video, row)
         for video, result in enumerate(results)
-        for row in (result.confidence > ABSENT).any(1).nonzero()[:, 0].tolist()
+        for row in _open_rows(result, labelled[video] if labelled else ())
     ]
     places = places[:: max(1, -(-len(places) // MAX_CONSIDERED))]
     chosen: list[list[int]] = [[] for _ in results]
@@ -61,6 +71,41 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
         video, row = places[best]
         chosen[video].append(int(frame_numbers(results[video])[row]))
     return [sorted(frames) for frames in chosen]
+
+
+def learnt_frames_of(detector: Detector, name: str, images: Sequence[Path] = ()) -> set[int]:
+    """Find the frames of a video that a detector has learnt from. ``images`` are its frames, if it has files.
+
+    ``name`` is that of its folder or layer, or of its file without the ending. A detector knows its
+    frames only by their names, so those of a namesake count, too.
+    """
+    own = folded(name)
+    by_image = {folded(image.name): t for t, image in enumerate(images)}
+    frames = set()
+    for learnt in (
+        *detector.learnt_frames,
+        *(detector.landmarks.learnt_frames if detector.landmarks else ()),
+    ):
+        numbered = NUMBERED.fullmatch(learnt)
+        if numbered and own in map(
+            folded, (numbered[1], PurePosixPath(numbered[1]).name, stem_of(numbered[1]))
+        ):
+            frames.add(int(numbered[2]))
+        elif folded(folder_of(learnt)) == own:
+            image = folded(PurePosixPath(learnt).name)
+            if image in by_image:
+                frames.add(by_image[image])
+            elif extracted := EXTRACTED.match(image):
+                frames.add(int(extracted[1]))
+    return frames
+
+
+def _open_rows(result: VideoTracks, labelled: Collection[int]) -> list[int]:
+    """List the rows that have an animal, and no label."""
+    taken = {*labelled, *(() if result.keyframes is None else result.keyframes[:, 1].long().tolist())}
+    numbers = frame_numbers(result)
+    with_animal = (result.confidence > ABSENT).any(1).nonzero()[:, 0].tolist()
+    return [row for row in with_animal if numbers[row] not in taken]
 
 
 def _guessed_columns(result: VideoTracks) -> dict[str, int]:

@@ -28,3 +28,4 @@ def write_frames(
             labels.append(Label(part, t, x, y, individual, provenance, image=str(picture)))
     for ending in (".csv", ".h5"):  # napari-deeplabcut opens only the latter
         deeplabcut.write(folder / f"{deeplabcut.TABLE}_{deeplabcut.SCORER}{ending}", labels)
+    deeplabcut.write(folder / deeplabcut.TRACKED, labels)  # by which ``learn`` tells guesses from corrections

@@ -105,6 +105,17 @@ def test_proposals_are_doubtful_and_differ_in_posture():
     assert max(propose(result, 100)) == 29  # not where the animal is absent
 
 
+def test_frames_with_labels_or_keyframes_are_not_proposed():
+    result = TrackResult(
+        tracks=torch.zeros(4, 1, 2),
+        visible=torch.ones(4, 1, dtype=torch.bool),
+        confidence=torch.full((4, 1), 0.4),
+        frames=torch.tensor([10, 12, 14, 16]),
+        keyframes=torch.tensor([[0.0, 12, 0, 0]]).double(),
+    )
+    assert propose(result, 4, labelled={16}) == [10, 14]
+
+
 def test_proposals_for_a_single_point_are_spread_over_its_doubtful_stretches():
     confidence = torch.where(torch.arange(1000) % 200 < 20, 0.4, 0.98)[:, None]
     result = TrackResult(tracks=torch.zeros(1000, 1, 2), visible=confidence > 0.5, confidence=confidence)

@@ -7,6 +7,7 @@ import pytest
 import torch
 from beetles import parts_at, render, walk
 
+from retracker import Label, StoredVideo
 from retracker.detection.body import CropLimits, learn_body
 from retracker.detection.labels.frames import LabelledFrame
 from retracker.detection.labels.reading import read_labelled_frames
@@ -47,6 +48,12 @@ def test_a_frame_that_another_source_labels_is_not_empty(tmp_path):
     )
     assert numbers(read) == ([0, 2], [5])
     assert any("marked as empty" in remark and "frame 2" in remark for remark in read.remarks)
+
+
+def test_a_guess_does_not_fill_a_frame_that_is_marked_as_empty(tmp_path):
+    marked = project(tmp_path / "a.slp", [0], [4])
+    guess = Label("nose", 4, 9, 9, "", video=StoredVideo.of(tmp_path / "clip.mp4"), is_guess=True)
+    assert numbers(read_labelled_frames([marked, [guess]])) == ([0], [4])
 
 
 @pytest.mark.parametrize("count", [1, 2])

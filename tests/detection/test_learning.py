@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from itertools import count
+from pathlib import Path
 from unittest.mock import Mock
 
 import cv2
@@ -14,7 +15,7 @@ from safetensors import safe_open
 from safetensors.torch import load_file, save_file
 
 import retracker
-from retracker import learning
+from retracker import Label, StoredVideo, learning
 from retracker.__main__ import main
 from retracker.checkpoint import resolve
 from retracker.detection import examples as examples_module
@@ -26,8 +27,12 @@ from retracker.detection.labels.frames import LabelledFrame, LabelledFrames
 from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.lessons import lessons_of
 from retracker.detection.looking import Observer
+from retracker.detection.proposals import learnt_frames_of
+from retracker.detection.proposed_frames import write_frames
 from retracker.detection.report import MAX_VIEWS, searched_part
 from retracker.detection.settings import CropSettings, settings_of
+from retracker.media.labels.deeplabcut_config import write_configuration
+from retracker.media.labels.formats import deeplabcut
 from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal
 
@@ -696,6 +701,67 @@ def test_proposed_frames_are_labels_of_their_video(file, frames, tmp_path):
         < NEAR_PX / 2
     )
     assert main(words) == 2  # corrected labels are not replaced
+
+
+def test_the_frames_that_a_detector_has_learnt_from_are_not_proposed(file, frames, tmp_path):
+    video = write_video(tmp_path / "walk.mp4", frames[:8])  # the project has its frames 0 to 5
+    assert main(["propose", str(video), "--detector", str(file), "--out", str(tmp_path / "more")]) == 0
+    assert [frame.frame for frame in read_labelled_frames([tmp_path / "more"]).frames] == [6, 7]
+
+
+@pytest.mark.parametrize(
+    ("learnt", "expected"),
+    [
+        ("day.1.mp4, frame 7", {7}),
+        ("day.1, frame 7", {7}),
+        ("monday/Day.1.avi, frame 7_2", {7}),
+        ("labeled-data/day.1/img007.png", {7}),
+        ("day.1/b.jpg", {1}),
+        ("day.10.mp4, frame 7", set()),
+        ("labeled-data/day/img007.png", set()),
+    ],
+)
+def test_learnt_frames_are_known_by_the_names_of_all_sources(detector, learnt, expected):
+    images = [Path("day.1/a.jpg"), Path("day.1/b.jpg")]
+    assert learnt_frames_of(replace(detector, learnt_frames=(learnt,)), "day.1", images) == expected
+
+
+@pytest.fixture
+def proposal(detector, result, frames, tmp_path):
+    """A video, and the table in which the detector's guesses for its frame 3 are proposed."""
+    video = write_video(tmp_path / "day.mp4", frames[:5])
+    write_frames(tmp_path / "more/labeled-data/day", open_frames(video), result, [3], detector)
+    write_configuration(tmp_path / "more", [StoredVideo.of(video)], detector.individuals, detector.parts)
+    return StoredVideo.of(video), tmp_path / "more/labeled-data/day/CollectedData_retracker.csv"
+
+
+@pytest.mark.parametrize("has_copy", [True, False], ids=["whole", "without the copy"])
+@pytest.mark.parametrize("are_swapped", [False, True])
+def test_a_guess_never_overrules_a_label(proposal, has_copy, are_swapped):
+    video, table = proposal
+    truth = (WALK[3, ::-1] if are_swapped else WALK[3]) + 2
+    own = [
+        Label(PARTS[part], 3, z.real, z.imag, ("ann", "bob")[animal], video=video)
+        for (animal, part), z in np.ndenumerate(truth)
+    ]
+    if not has_copy:
+        table.with_name(deeplabcut.TRACKED).unlink()
+    for sources in ([own, table], [table, own]):
+        [frame] = read_labelled_frames(sources).frames
+        np.testing.assert_allclose(as_complex(frame.points), truth, atol=1e-4)
+
+
+def test_a_moved_guess_corrects_a_label_and_a_deleted_one_removes_none(proposal):
+    video, table = proposal
+    first, second, *others = deeplabcut.read_table(table).labels
+    own = [
+        one._replace(x=one.x + 2, image="", video=video, is_guess=False) for one in (first, second, *others)
+    ]
+    deeplabcut.write(table, [first._replace(x=first.x + 1), second._replace(x=np.nan, y=np.nan), *others])
+    labels = read_labelled_frames([own, table])
+    expected = [first.x + 1, *(one.x for one in own[1:])]
+    np.testing.assert_allclose(labels.frames[0].points[..., 0].ravel(), expected, atol=1e-4)
+    assert any("guesses that nobody has moved are left out" in remark for remark in labels.remarks)
 
 
 @pytest.mark.usefixtures("quick_commands")

@@ -26,7 +26,7 @@ from test_foreign_results import (  # noqa: F401 -- fixtures
     write,
 )
 
-from retracker import summarise
+from retracker import read_labels, summarise
 from retracker.study.results.slots import alternates, num_exchanges
 
 sys.path.append(str(Path(__file__).parents[1] / "media"))
@@ -68,6 +68,23 @@ def test_positions_are_in_the_videos_pixels(folder, engine, crop, zoom):
     write_metadata(folder / PICKLE, (64 * zoom, 96 * zoom), crop and [zoom * side for side in crop], engine)
     tracks = tracks_in(folder)
     assert (tracks.tracks[0, 0].tolist(), tracks.size) == (FIRST_NOSE, (64, 96))
+    labels = read_labels(folder / TABLE, folder / "mouse1.mp4")
+    assert labels.queries[0].tolist() == [0, *FIRST_NOSE] and labels.size in (None, (64, 96))
+
+
+def test_labels_get_the_crop_of_a_pickle_that_is_put_beside_them_later(folder):
+    write(table := (folder / TABLE).with_suffix(".h5"), IN_CROP)
+    assert read_labels(table).queries[0].tolist() == [0, 16.5, 8.5]
+    write_metadata(folder / PICKLE, (64, 96), CROP)
+    labels = read_labels(table)
+    assert labels.queries[0].tolist() == [0, *FIRST_NOSE] and "starts at (2, 12)" in labels.description
+
+
+def test_labels_outside_their_crop_are_refused(folder):
+    write(folder / TABLE, ONE)
+    write_metadata(folder / PICKLE, (64, 96), [30, 60, 0, 64])
+    with pytest.raises(ValueError, match="positions outside the crop"):
+        read_labels(folder / TABLE, folder / "mouse1.mp4")
 
 
 @pytest.mark.parametrize(

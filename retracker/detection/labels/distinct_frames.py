@@ -24,6 +24,7 @@ UNMATCHED = Kind(
 TWICE = Kind(
     "has frames that earlier sources give both as an image and in its video", "give it first to join them"
 )
+GUESSES = Kind("guesses that nobody has moved are left out of the frames that an earlier source has labelled")
 SEVERAL_CROPS = "earlier sources have several crops of this frame; make the correction in one of these"
 
 
@@ -36,6 +37,7 @@ class DistinctFrames:
         self.num_bytes = 0
         self.doubts: list[Doubt] = []  # on frames that were matched through a crop, or may be one
         self._read: list[tuple[str, int, SourceFrame]] = []
+        self._first_sources: dict[int, str] = {}  # of each frame
         self._by_content: dict[tuple, int] = {}
         self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
         self._crops: dict[bytes, set[tuple]] = defaultdict(set)  # by the checksum of their whole frame
@@ -59,7 +61,14 @@ class DistinctFrames:
                 self._note(source, SHIFTED, frame)
         elif self.frames[index].bare.video is None and frame.bare.video is not None:
             self.frames[index] = frame._replace(bare=replace(frame.bare, name=self.frames[index].bare.name))
-        self._read.append((source, index, frame))
+        if self._first_sources.setdefault(index, source) != source and any(
+            one.is_guess for one in frame.labels
+        ):
+            # All of them, also of other animals: a detector may call these otherwise than the person did.
+            self._note(source, GUESSES, frame)
+            frame = frame._replace(labels=[label for label in frame.labels if not label.is_guess])
+        if frame.labels:
+            self._read.append((source, index, frame))
         return index
 
     def check_crops(self) -> None:

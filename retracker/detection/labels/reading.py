@@ -105,7 +105,7 @@ def read_labelled_frames(
         read = read_source(source, search, KEPT_BYTES - frames.num_bytes, progress)
         num_earlier = len(frames.frames)
         own = read.frames if are_skipped_hidden else list(map(_without_skips, read.frames))
-        indices = [frames.add(frame, title_of(source)) for frame in own]
+        indices = [frames.add(frame, title_of(source)) for frame in _not_denied(own, empty_frames)]
         empty_frames += read.empty_frames
         edges = tuple(dict.fromkeys(edges + read.edges))
         doubts += [
@@ -129,6 +129,16 @@ def read_labelled_frames(
 
 def _without_skips(frame: SourceFrame) -> SourceFrame:
     return frame._replace(labels=[label._replace(is_skipped=False) for label in frame.labels])
+
+
+def _not_denied(frames: Sequence[SourceFrame], empty_frames: Sequence[LabelledFrame]) -> list[SourceFrame]:
+    """Leave out the frames that have only guesses, if a person has said that they show no animal."""
+    empty = {frame.checksum for frame in empty_frames}
+    return [
+        frame
+        for frame in frames
+        if frame.bare.checksum not in empty or not all(label.is_guess for label in frame.labels)
+    ]
 
 
 def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:

@@ -69,15 +69,22 @@ class Pickles:
 
     def of(self, table: Path) -> Metadata:
         """Read those of a table, which are empty without a pickle. Raises ValueError or OSError."""
+        stated = set(map(read_metadata, self.files_of(table)))
+        if len(stated) > 1:
+            raise ValueError(f"{table}: several _meta.pickle may be its own; keep only that one beside it")
+        return stated.pop() if stated else Metadata()
+
+    def files_of(self, table: Path) -> list[Path]:
+        """List the pickles that may be a table's."""
         # Tracking and filtering append to the name of an analysis, as in _el_filtered, and write no pickle.
         stem = table.stem
         shorter = [stem[: part.start()] for part in re.finditer(r"[_ .-]", stem)]
         stems = [stem, *filter(SCORER.search, reversed(shorter))]
-        files = next(filter(None, (self._by_table.get(folded(one)) for one in stems)), [])
-        stated = set(map(read_metadata, files))
-        if len(stated) > 1:
-            raise ValueError(f"{table}: several _meta.pickle may be its own; keep only that one beside it")
-        return stated.pop() if stated else Metadata()
+        return next(filter(None, (self._by_table.get(folded(one)) for one in stems)), [])
+
+
+def pickles_beside(table: Path) -> Pickles:
+    return Pickles(list(table.parent.glob("[!.]*.pickle")))
 
 
 def read_metadata(path: Path) -> Metadata:

@@ -7,7 +7,8 @@ from jaxtyping import Float
 
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
-from retracker.media.labels.formats.deeplabcut import MAX_ROWS, columns_of, sheet_of, sheet_of_csv
+from retracker.media.labels.deeplabcut_layout import columns_of, sheet_of
+from retracker.media.labels.formats.deeplabcut import MAX_ROWS, sheet_of_csv
 from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.records import StoredVideo
 from retracker.media.pandas_hdf import read_hdf

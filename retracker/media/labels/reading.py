@@ -14,6 +14,7 @@ import torch
 from retracker.media.cropping import as_path
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
+from retracker.media.labels.deeplabcut_metadata import pickles_beside
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
@@ -179,7 +180,8 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     # Tables ask the video for its units and its images, and Tracker for its rotation.
     is_project = path.is_dir() or starts_with(path, HDF5) or path.suffix.lower() in (".json", ".yaml", ".yml")
     may_ask = video.is_tiff or video.is_images or starts_with(path, (ZIP, *XML))
-    if video.is_upload or not path.exists() or (may_ask and not is_project):
+    is_analysis = bool(pickles_beside(path).files_of(path))  # which asks for the size of the frames
+    if video.is_upload or not path.exists() or is_analysis or (may_ask and not is_project):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]
     files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]

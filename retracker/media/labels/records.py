@@ -113,6 +113,7 @@ class Label(NamedTuple):
         name: What results call the point. If it is left empty, it is the part, and among several animals the
             individual and the part, as in ``mouse1_nose``.
         is_skipped: Whether a person left it empty in a program in which hidden parts are skipped.
+        is_guess: Whether a program wrote it among a person's labels, and it has not been moved since.
     """
 
     part: str
@@ -126,6 +127,7 @@ class Label(NamedTuple):
     image: str = ""
     name: str = ""
     is_skipped: bool = False
+    is_guess: bool = False
 
     @property
     def has_position(self) -> bool:

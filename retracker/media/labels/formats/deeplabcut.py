@@ -5,20 +5,19 @@ Lightning Pose has ``CollectedData.csv`` beside ``labeled-data``, or one such ta
 """
 
 import csv
-import io
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import product
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from math import dist, isnan, nan
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
 import numpy as np
-from jaxtyping import Float
 
 from retracker.media.files import replacing
-from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels import MIN_CONFIDENCE, PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
 from retracker.media.labels.deeplabcut_config import (
     CONFIG,
@@ -32,8 +31,10 @@ from retracker.media.labels.deeplabcut_config import (
     view_names,
     without_template_edges,
 )
+from retracker.media.labels.deeplabcut_layout import cells_of, columns_of, levels_of, lines_of, sheet_of
+from retracker.media.labels.deeplabcut_metadata import pickles_beside
+from retracker.media.labels.formats.napari import MOVED_PX
 from retracker.media.labels.grid import LabelGrid
-from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     NO_VIDEO,
@@ -54,14 +55,13 @@ from retracker.media.labels.records import (
 )
 from retracker.media.labels.stored_pixels import orientations_of, remark_on_turning, upright
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, read_hdf, write_hdf
-from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, unescape_formula
+from retracker.media.text_tables import Row, Sheet, open_sheet, unescape_formula
 
 PROGRAM = "DeepLabCut"
 LABELED_DATA, TABLE = "labeled-data", "CollectedData"
 DRAWN = re.compile(r".+(DLC|DeepCut|_superanimal)_.+_(labeled|full).*")  # a video with predictions drawn in
-TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed
+TRACKED = "tracked_frames.csv"  # a copy of the labels that propose or napari saved and nobody placed
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
-LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
 RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_.*[sS]huffle\d")  # how predictions are named after the video
 RANDOM_CROP = re.compile(r".+c\d+")  # DeepLabCut 2.2 names those of img042 img042c0, img042c1 and so on
 LIGHTNING_FRAME = re.compile(r"frame(\d+)")  # besides img042, as Lightning Pose's manual names a frame
@@ -368,12 +368,6 @@ def _sheet_of_hdf(path: Path) -> Sheet:
         ) from error
 
 
-def sheet_of(path: Path, columns: Sequence[tuple], rows: Iterable[tuple], width: int) -> Sheet:
-    text = io.StringIO(newline="")
-    csv.writer(text).writerows(_lines(columns, rows, width))
-    return Sheet(path, io.StringIO(text.getvalue(), newline="").readlines(), ",", len(columns[0]))
-
-
 def _table(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
     columns = columns_of(sheet)
@@ -382,16 +376,60 @@ def _table(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     if first is None or not _image_in(first):
         of_frames = (label for row in sheet.rows() for label in _row(row, columns, is_of_one_folder=False))
         doubt = UNSCORED if "likelihood" in sheet.names else ""
-        return LabelFile(PROGRAM, of_frames, individuals=individuals, on_placed=doubt)
+        is_ours = any(SCORER in row for row in sheet.above[:1])
+        file = LabelFile(PROGRAM, of_frames, individuals=individuals, on_placed=doubt)
+        return file if is_ours or video.is_upload else _in_whole_frames(file, Path(sheet.path), video)
 
     is_of_one_folder = len({PureWindowsPath(_image_in(row)).parent for row in sheet.rows()}) == 1
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
     lines = {row[0].image: line for line, row in reversed(rows.items())}
     labels, twice = _each_image_once(rows.values())
+    labels = labels if video.is_upload else _with_guesses_marked(labels, Path(sheet.path))
     files = {image: Path(image) for image in lines if os.path.isabs(image) and not video.is_upload}
     orientations = orientations_of(files)
     remark = _joined(twice, remark_on_turning(orientations), _on_empty_likelihoods(sheet, labels))
     return LabelFile(PROGRAM, upright(labels, orientations), remark, individuals, lines=lines)
+
+
+def _in_whole_frames(file: LabelFile, table: Path, video: LabelledVideo) -> LabelFile:
+    """Convert the predictions of a cropped or resized analysis, as the table of a study does."""
+    metadata = pickles_beside(table).of(table)
+    if not (metadata.size or metadata.crop):
+        return file
+    frames = video.with_size(metadata.size).frames
+    size = None if frames is None else frames.size()
+    grid = LabelGrid.of(file.labels)
+    try:
+        grid = metadata.in_video(grid, size, MIN_CONFIDENCE)
+    except ValueError as error:
+        raise ValueError(f"{table}: {error}") from error
+    is_scaled = metadata.is_of_resized_copy(size)
+    videos = [one._replace(size=size if is_scaled else metadata.size) for one in grid.videos]
+    remark = _joined(
+        "moved from a crop that starts at ({}, {})".format(*metadata.crop) if metadata.crop else "",
+        "scaled from a copy of another size" if is_scaled else "",
+    )
+    return file._replace(labels=replace(grid, videos=videos), remark=remark)
+
+
+def _with_guesses_marked(labels: list[Label], table: Path) -> list[Label]:
+    """Mark the cells that are still as a program left them. Without its copy, a proposal has only such."""
+    if not table.name.startswith(TABLE):
+        return labels
+    guessed: dict[str, list[Label]] = {}
+    with suppress(ValueError, OSError):
+        for guess in read_table(table.with_name(TRACKED)).labels:
+            guessed.setdefault(stem_of(guess.image), []).append(guess)
+
+    def is_guess(label: Label) -> bool:
+        row = guessed.get(stem_of(label.image))
+        if row is None:
+            return not guessed and table.stem == f"{TABLE}_{SCORER}"
+        # By position, since parts get renamed. Whoever deletes a guess has said nothing of their own label.
+        distances = (dist((label.x, label.y), (guess.x, guess.y)) for guess in row)
+        return not label.has_position or any(distance < MOVED_PX for distance in distances)
+
+    return [label._replace(is_guess=True) if is_guess(label) else label for label in labels]
 
 
 def _on_empty_likelihoods(sheet: Sheet, labels: list[Label]) -> str:
@@ -400,28 +438,6 @@ def _on_empty_likelihoods(sheet: Sheet, labels: list[Label]) -> str:
     if is_converted and all(isnan(label.confidence) for label in labels):
         return "with any predictions of SLEAP taken as labels, for want of scores (give the .slp instead)"
     return ""
-
-
-def columns_of(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
-    """For each individual and part, the places of its x, its y and perhaps its likelihood or visibility."""
-    headings = {row[0].lower(): row + [""] * (len(sheet.header) - len(row)) for row in sheet.above if row}
-    if "bodyparts" not in headings:
-        raise sheet.mistake("expected DeepLabCut's row of bodyparts above that of coords")
-    if "z" in sheet.names:
-        raise sheet.mistake("expected DeepLabCut's positions in the pixels of one camera, got x, y and z")
-    individuals = headings.get("individuals", [""] * len(sheet.names))
-    columns: dict[tuple[str, str], dict[str, int]] = {}
-    for place in range(sheet.names.index("x"), len(sheet.names)):
-        if (axis := sheet.names[place]) in ("x", "y", "likelihood", "visible"):
-            individual, part = (
-                normalize("NFC", unescape_formula(row[place])) for row in (individuals, headings["bodyparts"])
-            )
-            if columns.setdefault((individual, part), {}).setdefault(axis, place) != place:
-                raise sheet.mistake(f"expected one column {axis} for {part!r}, got several")
-    for (_, part), places in columns.items():
-        if not {"x", "y"} <= places.keys():
-            raise sheet.mistake(f"expected DeepLabCut's columns x and y for {part!r}")
-    return columns
 
 
 def _image_in(row: Row) -> str:
@@ -522,7 +538,7 @@ def write(path: Path, labels: Iterable[Label]) -> None:
     """
     grid = LabelGrid.of(labels)
     has_images = any(grid.images)
-    points, cells = _cells(grid, has_images=has_images)
+    points, cells = cells_of(grid, has_images=has_images)
     axes = ("x", "y") if has_images else ("x", "y", "likelihood")
     scorer = path.stem.partition(f"{TABLE}_")[2] or SCORER  # DeepLabCut wants the one of the file's name
     columns = [
@@ -541,44 +557,10 @@ def write(path: Path, labels: Iterable[Label]) -> None:
 
     if path.suffix.lower() == ".h5":
         index, values = zip(*rows, strict=True)
-        write_hdf(path, np.array(values), index, columns, _levels(columns))
+        write_hdf(path, np.array(values), index, columns, levels_of(columns))
         return
     with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
-        csv.writer(file).writerows(_lines(columns, rows, 3 if has_images else 1))
-
-
-def _cells(grid: LabelGrid, *, has_images: bool) -> tuple[list[tuple[str, str]], Float[np.ndarray, "R C 3"]]:
-    """The individual and the part of each column, and its x, y and likelihood. Each animal has every part."""
-    points = [(point.individual or "", point.part) for point in grid.points]
-    animals = list(dict.fromkeys(individual for individual, _ in points if individual not in ("", NO_ANIMAL)))
-    if len(animals) == 1 and not has_images and all(point.name == point.part for point in grid.points):
-        animals = []  # readers of one animal's tracks expect three header rows
-    parts = dict.fromkeys(part for individual, part in points if individual in animals)
-    others = [point for point in points if point[0] not in animals]
-    columns = {point: n for n, point in enumerate([*product(animals, parts), *others])}
-
-    # A table of labels cannot say that a position is no person's.
-    is_kept = grid.are(Provenance.PLACED) if has_images else ~grid.are(Provenance.REJECTED)
-    cells = np.full((len(grid.xy), len(columns), 3), [nan, nan, 0], np.float64 if has_images else np.float32)
-    for n, point in enumerate(points):
-        cells[:, columns[point], :2] = np.where(is_kept[:, n, None], grid.xy[:, n] - PIXEL_CENTRE, nan)
-        cells[:, columns[point], 2] = grid.confidence[:, n]
-    return [((individual or NO_ANIMAL) if animals else "", part) for individual, part in columns], cells
-
-
-def _levels(columns: Sequence[tuple[str, ...]]) -> list[str]:
-    has_individuals = bool(columns) and len(columns[0]) == len(LEVELS)
-    return [level for level in LEVELS if has_individuals or level != "individuals"]
-
-
-def _lines(
-    columns: Sequence[tuple[str, ...]], rows: Iterable[tuple[tuple, np.ndarray]], width: int
-) -> Iterator[list]:
-    """The cells of a .csv whose rows start with ``width`` cells. numpy's scalars print the fewest digits."""
-    for level, *headings in zip(_levels(columns), *columns, strict=True):
-        yield [level, *[""] * (width - 1), *map(escape_formula, headings)]
-    for start, numbers in rows:
-        yield [*(escape_formula(str(cell)) for cell in start), *("" if isnan(x) else x for x in numbers)]
+        csv.writer(file).writerows(lines_of(columns, rows, 3 if has_images else 1))
 
 
 FORMAT = LabelFormat(
