@@ -1,5 +1,6 @@
 """The results of DeepLabCut and SLEAP in the table of a study."""
 
+import os
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -286,10 +287,37 @@ def test_the_csv_stands_in_for_a_damaged_h5(folder):
 # Which file is measured.
 
 
-def test_the_h5_and_the_csv_of_one_analysis_are_one_result(folder):
-    write(folder / TABLE, ONE)
+@pytest.mark.parametrize("name", [TABLE, ANALYSIS])
+@pytest.mark.parametrize("animals", [ONE, PAIR])
+def test_the_h5_and_the_csv_of_one_analysis_are_one_result(folder, name, animals):
+    animals = {animal: cells + np.array([1 / 3, 1 / 7, 0]) for animal, cells in animals.items()}
+    for cells in animals.values():
+        cells[0] = cells[9, 1] = np.nan
+    for ending in (".h5", ".csv"):
+        write((folder / name).with_suffix(ending), animals)
+    assert len(distances(folder)) == len(animals) and "Left out" not in notes(folder)
+
+
+@pytest.mark.parametrize("name", [TABLE, ANALYSIS])
+@pytest.mark.parametrize(("edited", "later_s"), [(".csv", 3600), (".csv", -1), (".h5", 3600)])
+def test_the_edited_one_of_an_h5_and_its_csv_is_measured(folder, name, edited, later_s):
+    """Copying a study may make either file a little later."""
+    files = {ending: (folder / name).with_suffix(ending) for ending in (".h5", ".csv")}
+    for file in files.values():
+        write(file, ONE)
+    assert distances(folder)[0][2] == 58
+    write(file := files.pop(edited), SLOW)
+    [other] = files.values()
+    os.utime(file, (0, other.stat().st_mtime + later_s))
+    assert [row[2] for row in distances(folder)] == [29]
+    assert other.name in notes(folder) and f"differs from the {edited}" in notes(folder)
+
+
+def test_a_csv_that_an_edit_has_made_unreadable_is_named(folder):
     write((folder / TABLE).with_suffix(".h5"), ONE)
-    assert (len(distances(folder)), notes(folder)) == (1, "")
+    write(folder / TABLE, ONE)
+    (folder / TABLE).write_bytes((folder / TABLE).read_bytes() + b"Mean,1,2,1,1,2,1,1,2,1\n")
+    assert distances(folder) == [("mouse1.mp4", "", 58)] and "got 'Mean'" in notes(folder)
 
 
 @pytest.mark.parametrize(

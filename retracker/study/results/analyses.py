@@ -46,7 +46,7 @@ class Analysis(NamedTuple):
     file: Path
     sleap_video: PredictedVideo | None = None  # None in a file of DeepLabCut
     entry: str = ""  # what its video is called, if the file has several
-    damage: str = ""  # why it cannot be read, if that shows at once
+    damage: str = ""  # why it cannot be measured, if that shows at once
     metadata: Metadata = Metadata()  # of DeepLabCut
 
     @property
@@ -79,10 +79,7 @@ class Analysis(NamedTuple):
         if self.damage:
             raise ValueError(self.damage)
         try:
-            if self.sleap_video is None:
-                grid, slots = deeplabcut_predictions.read_predictions(self.file), Slots.TRACKED
-            else:
-                grid, slots = sleap_predictions.read_predictions(self.file, self.sleap_video)
+            grid, slots = self.read()
             info = probe(with_frame_size(video, self.frame_size)) if video else None
             size = (info.height, info.width) if info else None
             self._check_size(size)
@@ -95,6 +92,12 @@ class Analysis(NamedTuple):
         except ValueError as error:  # the browser app shows no paths of the server
             cause = str(error).replace(str(self.file), self.file.name)
             raise ValueError(cause.replace(str(video), video.name) if video else cause) from error
+
+    def read(self) -> tuple[LabelGrid, Slots]:
+        """Read the positions as the file has them. Raises ValueError or OSError."""
+        if self.sleap_video is None:
+            return deeplabcut_predictions.read_predictions(self.file), Slots.TRACKED
+        return sleap_predictions.read_predictions(self.file, self.sleap_video)
 
     @property
     def frame_size(self) -> Size | None:

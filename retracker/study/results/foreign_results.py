@@ -3,10 +3,12 @@
 import os
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from functools import lru_cache
 from pathlib import Path, PureWindowsPath
 
 from retracker.media.files import folded
 from retracker.media.folders import folders_below, is_video
+from retracker.media.labels.twins import are_alike, edited_twin
 from retracker.media.series import natural_order
 from retracker.study.results.analyses import Analysis, analyses_in
 
@@ -19,6 +21,8 @@ MIN_PROOFREAD_SHARE = (
     0.5  # of the analysed frames; a project for training has the predictions of a short clip
 )
 NO_VIDEO = "not known to be of a video in the study"
+UNEDITED = "differs from the {} of its name, which is taken to be edited; if it is not, move that file away"
+MAX_COMPARED = 2**12  # pairs of files; the app lists a study again for each table
 NAMESAKES = "several videos have that name; keep it in a folder with only its own"
 
 
@@ -149,10 +153,35 @@ def _analyses(root: Path, video_folders: set[Path]) -> list[Analysis]:
 
 
 def _each_once(analyses: list[Analysis]) -> list[Analysis]:
-    """Drop the .csv beside an .h5: DeepLabCut and SLEAP write it as a copy."""
-    arrays = {one.file.stem for one in analyses if one.file.suffix.lower() == ".h5" and not one.damage}
-    kept = [one for one in analyses if one.file.suffix.lower() != ".csv" or one.file.stem not in arrays]
+    """Of an .h5 and the .csv beside it, leave one to be measured."""
+    arrays = {one.file.stem: one for one in analyses if one.file.suffix.lower() == ".h5" and not one.damage}
+    kept = list(analyses)
+    for text in analyses:
+        twin = arrays.get(text.file.stem)
+        if twin and text.file.suffix.lower() == ".csv" and not text.damage:
+            states = (one.file.stat() for one in (twin, text))
+            version = tuple((state.st_size, state.st_mtime_ns) for state in states)
+            kept = [one for one in kept if one not in (twin, text)] + list(_compared(twin, text, version))
     return sorted(kept, key=lambda one: natural_order(one.file))
+
+
+@lru_cache(maxsize=MAX_COMPARED)
+def _compared(arrays: Analysis, text: Analysis, _version: tuple) -> tuple[Analysis, ...]:
+    """Drop a .csv that is a mere copy. Otherwise one of the two says why it is not measured."""
+    grids, damaged = [], []
+    for analysis in (arrays, text):
+        try:
+            grids.append(analysis.read()[0])
+        except (ValueError, OSError) as error:
+            damaged.append(
+                analysis._replace(damage=str(error).replace(f"{analysis.file.parent}{os.sep}", ""))
+            )
+    if not grids or (not damaged and are_alike(*grids)):
+        return (arrays,)
+    if damaged:
+        return text if damaged[0].file == arrays.file else arrays, damaged[0]
+    edited, other = (text, arrays) if edited_twin(arrays.file, text.file) == text.file else (arrays, text)
+    return edited, other._replace(damage=UNEDITED.format(edited.file.suffix))
 
 
 def _ranked(analyses: list[Analysis]) -> list[Analysis]:
