@@ -13,6 +13,14 @@ def _join_deeplabcut(manager: Any, activated: set[str]) -> None:
         importlib.import_module("retracker.napari.deeplabcut")
 
 
+def _watch_predictions(manager: Any, activated: set[str]) -> None:
+    """Begin before napari-deeplabcut opens its first file, whose points may be dragged at once."""
+    if activated & {"retracker", "napari-deeplabcut"} and not manager.is_disabled("retracker"):
+        viewer = importlib.import_module("napari").current_viewer()
+        if viewer is not None:
+            importlib.import_module("retracker.napari.predictions").watch(viewer.layers)
+
+
 def _load_triton(activated: set[str]) -> None:
     """Load PyTorch's triton with its own LLVM, just before our first widget opens.
 
@@ -38,3 +46,4 @@ if "npe2" in sys.modules:
     _manager = sys.modules["npe2"].PluginManager.instance()
     _manager.events.activation_changed.connect(lambda activated, _: _load_triton(activated))
     _manager.events.activation_changed.connect(lambda activated, _: _join_deeplabcut(_manager, activated))
+    _manager.events.activation_changed.connect(lambda activated, _: _watch_predictions(_manager, activated))

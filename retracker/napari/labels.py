@@ -24,6 +24,7 @@ from retracker.media.sources import FrameArray
 from retracker.media.track_files import are_among, holds_tracks
 from retracker.napari import point_tables
 from retracker.napari.layers import place_of
+from retracker.napari.predictions import holds_predictions
 from retracker.napari.tracking import LayerFrames
 
 SHOWN = (Provenance.PLACED, Provenance.PREDICTED)
@@ -54,7 +55,7 @@ def labels_of(points: Points, film: Image, now: Sequence[float]) -> list[Label]:
         table["confidence"].mask(is_placed),
         strict=True,
     )
-    video = _video_of(film)
+    video = video_of(film)
     return [
         Label(part, t, x, y, individual, provenance, confidence, video)
         for part, t, x, y, individual, provenance, confidence in columns
@@ -103,14 +104,12 @@ def labels_by_people(
     """The named points that a person placed or moved.
 
     A person may vouch for the predictions in these frames, which then count from the confidence
-    ``whole_from`` on. Raises ValueError for a file of predictions, or a name that occurs twice in a frame.
+    ``whole_from`` on. Raises ValueError for untouched predictions, or a name that occurs twice in a frame.
     """
-    if point_tables.holds_predictions(points):
-        raise ValueError(
-            f"{points.name}: holds predictions; correct and save them, and choose CollectedData."
-        )
     named = [label for label in labels_of(points, film, now) if label.part and label.provenance in SHOWN]
     frames = {label.frame for label in named if label.provenance is Provenance.PLACED}
+    if not frames and holds_predictions(points):
+        raise ValueError(f"{points.name}: holds predictions, of which you have corrected none.")
     labels = [
         label._replace(provenance=Provenance.PLACED, confidence=nan)
         for label in named
@@ -134,7 +133,7 @@ def source_of(film: Image) -> FrameArray:
     return FrameArray(LayerFrames(point_tables.frames_of(film)))
 
 
-def _video_of(film: Image) -> StoredVideo:
+def video_of(film: Image) -> StoredVideo:
     file = Path(film.source.path or "")
     is_stills = bool(film.metadata.get("paths"))  # frames that DeepLabCut extracted have no neighbours
     return StoredVideo(

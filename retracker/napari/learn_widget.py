@@ -4,6 +4,7 @@ import shutil
 import weakref
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from itertools import count
 from math import inf
 from pathlib import Path
@@ -14,17 +15,17 @@ from magicgui.widgets import CheckBox, PushButton, TextEdit, show_file_dialog
 from napari.components import ViewerModel
 from napari.layers import Image, Points
 from napari.utils.notifications import show_error, show_warning
-from qtpy.QtCore import Qt
+from qtpy.QtCore import QStandardPaths, Qt
 from qtpy.QtGui import QFontDatabase, QPixmap
 from qtpy.QtWidgets import QLabel, QScrollArea
 
 from retracker import learning
 from retracker.detection.detector import Detector, read_detector
-from retracker.detection.proposals import propose
+from retracker.detection.proposals import learnt_frames_of, propose
 from retracker.detection.run import PICTURE, Listener
 from retracker.media.labels.records import Edges, Label
 from retracker.napari.detecting import table_of_detections, with_labels
-from retracker.napari.labels import labels_by_people, skeleton_of, source_of
+from retracker.napari.labels import labels_by_people, skeleton_of, source_of, video_of
 from retracker.napari.panel import Panel, in_a_row, layer_box
 from retracker.napari.point_tables import POSITION, frames_of
 
@@ -83,6 +84,7 @@ class LearnPoints(Panel):
         self.film.changed.connect(self._leave_film)
         self._messages.remark.connect(self._note)
         self._set_running(running=False)
+        self._open_latest()
 
     def learn(self) -> None:
         """Learn in the background. Raises ValueError if the layer has no labels."""
@@ -140,6 +142,28 @@ class LearnPoints(Panel):
         frame = next((t for t in self._proposed if t > shown), self._proposed[0])
         dims.set_point(dims.ndim - 3, film.data_to_world((frame, 0, 0))[0])
 
+    def _open_latest(self) -> None:
+        """Go on with the detector that was learnt last, in any window."""
+        latest = max(kept_folder().glob(f"detector_*{SUFFIX}"), default=None)
+        if latest is not None:
+            try:
+                self.open(latest)
+            except (ValueError, OSError) as error:
+                self._note(str(error))
+            else:
+                self._note(f"This is the detector that you learnt last. It is kept in {latest.parent}")
+
+    def _keep(self, detector: Detector) -> None:
+        """Not in the window's thread: the widget may have been closed while it learnt."""
+        path = kept_folder() / f"detector_{datetime.now(UTC):%Y-%m-%d_%H%M%S_%f}{SUFFIX}"
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            detector.save(path)
+        except OSError as error:
+            self._messages.remark.emit(f"The detector could not be kept ({error}). Press Save... to keep it.")
+        else:
+            self._messages.remark.emit(f"The detector is kept as {path}")
+
     def _learn(self, layer_id: object, own: list[Label], edges: Edges, earlier: Learnt | None) -> Learnt:
         """Not in the window's thread."""
         labels = {key: kept for key, kept in earlier.labels.items() if key != layer_id} if earlier else {}
@@ -156,6 +180,7 @@ class LearnPoints(Panel):
         picture = None if detector.report is None else folder / PICTURE
         parts = {part for _, part in detector.points}
         detector = replace(detector, edges=tuple(filter(parts.issuperset, edges)) or detector.edges)
+        self._keep(detector)
         return Learnt(detector=detector, labels=labels, picture=picture)
 
     def _detect(
@@ -173,7 +198,8 @@ class LearnPoints(Panel):
             raise InterruptedError
         if sentence := detector.unfamiliar(found, source_of(film)):
             self._messages.remark.emit(f"{sentence} Correct the proposed frames, and learn again.")
-        return table_of_detections(found, detector, keyframes), propose(found)
+        labelled = learnt_frames_of(detector, video_of(film).name)
+        return table_of_detections(found, detector, keyframes), propose(found, labelled=labelled)
 
     def _adopt(self, learnt: Learnt) -> None:
         self._learnt = learnt
@@ -261,3 +287,9 @@ class LearnPoints(Panel):
         button = PushButton(text=text)
         button.changed.connect(press)
         return button
+
+
+def kept_folder() -> Path:
+    """Where every learnt detector is saved: among the user's data, since caches get emptied."""
+    data = QStandardPaths.writableLocation(QStandardPaths.StandardLocation.GenericDataLocation)
+    return Path(data, "retracker", "detectors")

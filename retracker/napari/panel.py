@@ -18,6 +18,7 @@ from retracker.devices import best_device
 from retracker.napari.confidence import threshold_box
 from retracker.napari.layers import place_of, show_paths, show_points
 from retracker.napari.point_tables import is_result, table_of_result
+from retracker.napari.predictions import watch
 
 
 class _Messages(QObject):
@@ -36,6 +37,7 @@ class Panel(Container[Widget]):
     def __init__(self, viewer: ViewerModel, hint: str) -> None:
         super().__init__()
         self._viewer, self._stop, self._messages = viewer, Event(), _Messages()
+        watch(viewer.layers)
         self._models: dict[str, torch.nn.Module] = {}
         self._worker: Any = None
         self.film = layer_box(Image, "video")

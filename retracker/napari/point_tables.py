@@ -14,9 +14,9 @@ from jaxtyping import Bool, Float
 from napari.layers import Image, Points
 
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.formats.deeplabcut import TABLE
-from retracker.media.labels.formats.napari import FOUND, QUERY_FRAME, has_moved, is_true, predictions
+from retracker.media.labels.formats.napari import FOUND, has_moved, is_of_result, is_true, predictions
 from retracker.media.track_files import distinct
+from retracker.napari.predictions import holds_predictions, is_noted
 from retracker.napari.tracking import to_yx
 from retracker.tracking.keyframes import plan_correction
 from retracker.types import Tracks
@@ -25,7 +25,6 @@ POSITION = ["frame", "y", "x"]  # of a row, in pixels of the film as napari coun
 KEY = ["track", "frame"]
 NAMES = ("label", "name")  # features that hold the names of points
 PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies in the world
-PREDICTIONS = "machinelabels"  # how DeepLabCut's files of them, and so their layers, begin
 
 
 class Task(NamedTuple):
@@ -42,17 +41,11 @@ def frames_of(film: Image) -> Any:
 
 def is_result(points: Points) -> bool:
     features = set(points.features)
-    is_copy = QUERY_FRAME in features  # napari-deeplabcut's trackers repeat the features of their queries
-    return points.ndim == 3 and {"track", "visible", "confidence", *FOUND[1:]} <= features and not is_copy
-
-
-def holds_predictions(points: Points) -> bool:
-    """Whether it is of napari-deeplabcut and of a file of predictions, whose likelihoods may be 1, too."""
-    name = str(points.metadata.get("name", points.name))
-    header = points.metadata.get("header")  # a model, or a dict
-    columns = header.get("columns", ()) if isinstance(header, dict) else getattr(header, "columns", ())
-    has_likelihood = any(column[-1] == "likelihood" for column in columns)
-    return name.startswith(PREDICTIONS) or (has_likelihood and not name.startswith(TABLE))
+    return (
+        points.ndim == 3
+        and {"track", "visible", "confidence", *FOUND[1:]} <= features
+        and is_of_result(features)
+    )
 
 
 def individual_column(features: pd.DataFrame) -> str | None:
@@ -205,7 +198,8 @@ def table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
     table = points.features.reset_index(drop=True)
     positions = _in_film(points, film, now)
     in_layer = np.column_stack([positions[:, 0].round(), points.data[:, -2:]])
-    is_predicted, confidence = predictions(in_layer, table)  # their marks are in the layer's pixels
+    # Their marks are in the layer's pixels.
+    is_predicted, confidence = predictions(in_layer, table, is_noted=is_noted(points))
     table[POSITION] = positions
     table["frame"] = table["frame"].round().astype(int)
     text = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))
@@ -213,7 +207,7 @@ def table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
         table["name"] = text
 
     inside = _inside(table, film)
-    is_placed = ~is_predicted & (not holds_predictions(points))
+    is_placed = ~is_predicted & (is_noted(points) or not holds_predictions(points))
     confidence = np.where(is_predicted & ~np.isnan(confidence), confidence, 1.0)
     return table.assign(visible=inside, confidence=confidence * inside, keyframe=is_placed & inside)
 

@@ -22,7 +22,8 @@ from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.formats.deeplabcut import TRACKED, TRACKED_SUMS
 from retracker.media.labels.formats.napari import MOVED_PX
 from retracker.media.labels.individuals import point_name
-from retracker.media.labels.records import EXTRACTED_FRAME, Label, Provenance, folder_of
+from retracker.media.labels.records import EXTRACTED_FRAME, Label, LabelFile, Provenance, folder_of
+from retracker.media.labels.twins import edited_twin
 from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
@@ -193,24 +194,23 @@ class Dataset:
         (self.folder / TRACKED_SUMS).unlink(missing_ok=True)
 
     def _earlier_labels(self) -> list[Label]:
-        """As the table stores them. If they may not be all that it holds, a copy of it is kept."""
+        """As the table stores them. Of a file that may hold further labels, a copy is kept."""
         text = self.table.with_suffix(".csv")
-        path = self.table if self.table.exists() else text
-        if not path.exists():
+        paths = [path for path in (self.table, text) if path.exists()]
+        files = _readable(paths)
+        if not files:
             return []
-        try:
-            file = deeplabcut.read_table(path)
-            remark = file.remark
-        except ValueError:  # the .h5 is of a kind that only PyTables reads
-            if not text.exists():
-                raise
-            file = deeplabcut.read_table(text)
-            remark = f"from {text.name}"
-        if not remark:
-            return list(file.labels)
-        copy = shutil.copyfile(path, path.with_name(path.name + BEFORE))
-        show_warning(f"{path.name} was read {remark}; {copy.name} keeps it as it was.")
-        return [_as_stored(label) for label in file.labels]
+
+        rows = {path: self.rows(file.labels) for path, file in files.items()}
+        chosen = next(iter(files))
+        if len(files) > 1 and not _have_same_labels(*rows.values()):
+            chosen = edited_twin(self.table, text)
+        for path in paths:
+            if path not in files or not _have_same_labels(rows[path], rows[chosen]):
+                _keep_copy(path, f"was passed over for {chosen.name}")
+        if files[chosen].remark:
+            _keep_copy(chosen, f"was read {files[chosen].remark}")
+        return list(files[chosen].labels)
 
     def _labels(self, rows: Rows) -> Iterable[Label]:
         """Each picture with all points of the project. DeepLabCut is to take them all for a person's."""
@@ -247,6 +247,24 @@ def _header(keypoints: Points, config: Path) -> Any:
     return models.DLCHeaderModel.model_validate(metadata["header"])  # in a viewer, it becomes a dict
 
 
+def _readable(tables: list[Path]) -> dict[Path, LabelFile]:
+    """Read a table's files, but for an .h5 that only PyTables reads. Raises ValueError if none is left."""
+    files = {}
+    for path in tables:
+        try:
+            file = deeplabcut.read_table(path)
+            files[path] = file._replace(labels=list(map(_as_stored, file.labels)))
+        except ValueError:
+            if path == tables[-1] and not files:
+                raise
+    return files
+
+
+def _keep_copy(path: Path, cause: str) -> None:
+    copy = shutil.copyfile(path, path.with_name(path.name + BEFORE))
+    show_warning(f"{path.name} {cause}; {copy.name} keeps it as it was.")
+
+
 def _as_stored(label: Label) -> Label:
     """In its image's stored pixels, as DeepLabCut counts; the reader has applied the EXIF orientation."""
     image = Path(label.image)
@@ -272,6 +290,10 @@ def _image_sizes(folder: Path) -> Iterator[tuple[int, int]]:
 
 def _without(row: dict[Point, Label], other: dict[Point, Label]) -> dict[Point, Label]:
     return {point: label for point, label in row.items() if point not in other}
+
+
+def _have_same_labels(rows: Rows, others: Rows) -> bool:
+    return all(_are_same(rows.get(picture, {}), others.get(picture, {})) for picture in rows | others)
 
 
 def _are_same(row: dict[Point, Label], other: dict[Point, Label]) -> bool:

@@ -15,6 +15,14 @@ def application():
     return widgets.QApplication.instance() or widgets.QApplication([])
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _users_data(tmp_path_factory):
+    """The widget keeps its detectors there."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_DATA_HOME", str(tmp_path_factory.mktemp("data")))
+        yield
+
+
 @pytest.fixture(scope="module")
 def model():
     net = load("tiny")

@@ -1,6 +1,7 @@
 """ReTracker inside napari-deeplabcut: the contract of its trackers, and labelled frames in a project."""
 
 import json
+import os
 import sys
 from types import SimpleNamespace
 
@@ -20,10 +21,11 @@ from PIL import ExifTags
 from PIL import Image as Picture
 
 from retracker import TrackResult
-from retracker.media.labels.formats.deeplabcut import read_table
+from retracker.media.labels.formats.deeplabcut import read_table, write
 from retracker.media.labels.formats.napari import is_tracked, to_likelihood
 from retracker.napari import _join_deeplabcut
 from retracker.napari.labels import labels_by_people, labels_of
+from retracker.napari.predictions import note_predictions
 from retracker.napari.training_frames import save_training_frames
 
 CONFIG = """
@@ -202,7 +204,29 @@ def test_a_saved_frame_whose_labels_a_person_has_exchanged_is_no_longer_replaced
     table = pd.read_hdf(path := project.folder / "CollectedData_Ada.h5")
     table.iloc[0] = np.roll(table.iloc[0], 2)
     table.to_hdf(path, key="df_with_missing", mode="w")
+    table.to_csv(path.with_suffix(".csv"))
     assert project.save(project.layer(tracked=[1, 2]))["nose"]["x"].to_dict() == {1: 50, 2: 20.25}
+
+
+@pytest.mark.parametrize(("edited", "other"), [(".csv", ".h5"), (".h5", ".csv")])
+def test_saving_keeps_what_was_edited_in_only_one_file_of_the_table(project, edited, other):
+    project.save(project.layer(by_person=[1], x=5.0))
+    path = project.folder / f"CollectedData_Ada{edited}"
+    write(path, [label._replace(x=9.5) for label in read_table(path).labels])
+    os.utime(path.with_suffix(other), (0, 0))
+    assert project.save(project.layer(by_person=[3], x=7.0))["nose"]["x"].to_dict() == {1: 9, 3: 7}
+    assert [copy.name for copy in project.folder.glob("*.before")] == [f"CollectedData_Ada{other}.before"]
+
+
+def test_another_trackers_points_stay_predictions_through_a_merge_unless_they_were_moved():
+    features = {"label": ["nose"], "id": [""], "likelihood": [1.0]}
+    own = Points([[0, 5, 5]], features=features)
+    copied = pd.DataFrame(features).loc[[0, 0, 0]].assign(tracking_query_frame=0).reset_index(drop=True)
+    note_predictions(found := Points([[t, 5.0 + t, 5] for t in range(3)], features=copied))
+    found.data[2, 1:] = 33, 44
+    data, features = apply_tracking_merge(found, own, preview=preview_tracking_merge(found, own))
+    labels = labels_by_people(Points(data, features=features), Image(np.zeros((3, 64, 64))), now=())
+    assert [label.frame for label in labels] == [0, 2]
 
 
 def test_the_note_of_tracked_frames_of_release_0_4_is_taken_over(project):

@@ -10,13 +10,15 @@ from hypothesis import strategies as st
 
 pytest.importorskip("napari")
 
+from napari.components import LayerList
 from napari.layers import Image, Points
 from napari_builtins.io import csv_to_layer_data, napari_write_points
 
 from retracker.media.labels import formats
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.records import Label, LabelFile, LabelFormat, LabelledVideo, Provenance
-from retracker.napari.labels import labels_of, layer_of, open_labels, skeleton_of
+from retracker.napari.labels import labels_by_people, labels_of, layer_of, open_labels, skeleton_of
+from retracker.napari.predictions import watch
 
 PLACED, PREDICTED, REJECTED, HIDDEN, *_ = Provenance
 ANIMALS = ["mouse1", "Zo\u00eb", "08", "a, b", '"Al"', "\u9f20", "<b>", "single", ""]
@@ -104,6 +106,36 @@ def test_other_programs_predictions_stay_predictions_in_a_layer_and_in_its_file(
     layer = Points([[t, 5, 6] for t in range(3)], features={"label": ["nose"] * 3, "id": "", **features})
     for labels in (labels_of(layer, Image(np.zeros((5, 9, 9))), now=()), saved_and_read(layer, tmp_path)):
         assert [label.provenance for label in labels] == [PLACED, PREDICTED, PREDICTED]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"features": {"likelihood": np.float32([1.0, 0.9, 0.1])}},
+        {"features": {"likelihood": [1.0, 2 / 3, 0.12345678901234]}},
+        {"features": {"likelihood": 1.0, "tracking_query_frame": 0}},
+        {"features": {"likelihood": [1.0, 1.0, 0.9]}, "name": "machinelabels-iter0"},
+    ],
+    ids=["imported", "with all digits", "of another tracker", "of a file of predictions"],
+)
+def test_another_programs_prediction_is_a_label_once_it_is_moved(options, tmp_path):
+    film, layers = Image(np.zeros((5, 9, 9))), LayerList()
+    watch(layers)
+    features = {"label": ["nose"] * 3, "id": "", **options["features"]}
+    layers.append(layer := Points([[t, 5.0, 6] for t in range(3)], **options | {"features": features}))
+    np.testing.assert_allclose(layer.features["likelihood"], features["likelihood"], atol=1e-4)
+    layer.data[2, 1] += 1
+    watch(layers)  # as a second widget does
+    for labels in (labels_of(layer, film, now=()), saved_and_read(layer, tmp_path)):
+        assert [label.provenance for label in labels[1:]] == [PREDICTED, PLACED]
+    layer.data[:, 2] += 1
+    assert len(labels_by_people(layer, film, now=())) == 3
+
+
+def test_a_tracker_that_copies_the_likelihood_of_a_prediction_has_moved_nothing():
+    features = {"label": ["nose"] * 3, "id": "", "likelihood": OURS, "tracking_query_frame": 0}
+    layer = Points([[t, 5 + t, 6] for t in range(3)], features=features)
+    assert labels_by_people(layer, Image(np.zeros((5, 9, 9))), now=()) == []
 
 
 @pytest.mark.usefixtures("application")

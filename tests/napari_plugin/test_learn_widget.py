@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 pytest.importorskip("napari")
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
@@ -135,7 +136,32 @@ def test_learning_shows_its_progress_its_remarks_and_the_report(learnt):
     assert learnt.picture_button.enabled and learnt._learnt.picture.is_file()
 
 
-def test_a_stopped_run_has_said_its_remarks_and_leaves_no_detector():
+def test_a_new_widget_has_the_detector_that_was_learnt_last(learnt):
+    panel = panel_with(Image(FRAMES[:3]))
+    assert panel.detect_button.enabled and panel._detector().edges == learnt._detector().edges
+    torch.testing.assert_close(panel._detector().net.state_dict(), learnt._detector().net.state_dict())
+
+
+def test_a_damaged_detector_or_a_blocked_folder_stops_no_widget(learnt, tmp_path, monkeypatch):
+    monkeypatch.setattr("retracker.napari.learn_widget.kept_folder", lambda: tmp_path)
+    (damaged := tmp_path / "detector_1.safetensors").touch()
+    panel = panel_with(Image(FRAMES[:3]))
+    monkeypatch.setattr("retracker.napari.learn_widget.kept_folder", lambda: damaged)
+    panel._keep(learnt._detector())
+    notes = panel.notes.native.toPlainText()
+    assert "is empty" in notes and "Press Save" in notes
+
+
+def test_the_frames_that_were_learnt_from_are_not_proposed(learnt, monkeypatch):
+    monkeypatch.setattr("retracker.detection.proposals.ABSENT", -1)  # this detector has barely learnt
+    panel = panel_with(Image(FRAMES[:6], name=learnt.film.value.name))
+    panel._adopt(learnt._learnt)
+    detect(panel)
+    assert panel._proposed == [1, 3, 5]
+
+
+def test_a_stopped_run_has_said_its_remarks_and_leaves_no_detector(tmp_path, monkeypatch):
+    monkeypatch.setattr("retracker.napari.learn_widget.kept_folder", lambda: tmp_path)
     points = labelled([0, 2, 4])
     points.features.loc[0, "label"] = "<i>nose"
     panel = panel_with(Image(FRAMES[:6]), points)

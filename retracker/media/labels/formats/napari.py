@@ -1,6 +1,6 @@
 """napari: a points layer that was saved as a table."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from math import nan
 from typing import Any
 
@@ -18,6 +18,7 @@ from retracker.media.labels.records import (
     Provenance,
     TableReader,
 )
+from retracker.media.labels.summaries import refuse_average_in
 from retracker.media.labels.video_columns import videos_of_rows
 from retracker.media.series import natural_order
 from retracker.media.text_tables import Sheet
@@ -48,6 +49,7 @@ def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     individual = sheet.find("id", "individual") if is_of_deeplabcut else sheet.find("individual")
 
     rows = list(sheet.rows())
+    refuse_average_in(sheet, time[0] if time else None, (x, y), part)
     # A scale in time gives frames such as 2.9999.
     positions = [(round(row.number(time[0]), 0) if time else 0, row.number(y), row.number(x)) for row in rows]
     numeric = ["index", "likelihood", QUERY_FRAME]  # by its index, a row of totals is refused
@@ -85,18 +87,19 @@ def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
 
 @np.errstate(invalid="ignore")  # an infinite position is refused later
 def predictions(
-    positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any]
+    positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any], *, is_noted: bool = False
 ) -> tuple[Bool[np.ndarray, " R"], Float[np.ndarray, " R"]]:
     """Which points (frame, y, x) of a layer, open or saved, a program has placed; and their confidence.
 
     napari does not note who placed a point, and leaves its features as they are when it is dragged. So a
     prediction carries where it was found: in features of its own, or in napari-deeplabcut in its likelihood.
+    ``is_noted`` says that the latter's checksums were intact when the layer was opened.
     """
 
     def numbers(name: str) -> Float[np.ndarray, " R"]:
         return np.asarray(features.get(name, np.full(len(positions), nan)), dtype=float)
 
-    if "found_x" in features and QUERY_FRAME not in features:
+    if is_of_result(features):
         is_keyframe = is_true(features.get("keyframe", ""))
         return ~is_keyframe & ~has_moved(positions, features), numbers("confidence")
 
@@ -105,11 +108,17 @@ def predictions(
     # Other programs' likelihoods are float32, or its few decimals.
     is_long = (abs([likelihood.astype(np.float32), likelihood.round(10)] - likelihood) > NOISE).all(axis=0)
     has_checksum = is_long & (abs(likelihood * STEPS % 1 - 0.5) <= 0.25)
-    are_intact = is_ours.sum() >= MIN_INTACT * has_checksum.sum()
+    are_intact = is_noted or is_ours.sum() >= MIN_INTACT * has_checksum.sum()
     is_unmixed = (has_checksum == is_long).all()  # half of any other long numbers are out of that range
-    is_moved = has_checksum & ~is_ours & are_intact & is_unmixed
     is_of_tracker = abs(positions[:, 0] - numbers(QUERY_FRAME)) > 0  # others copy their query's likelihood
+    is_copied = is_of_tracker & np.isin(likelihood, likelihood[~is_of_tracker])
+    is_moved = has_checksum & ~is_ours & ~is_copied & are_intact & is_unmixed
     return ((likelihood < 1) | is_of_tracker) & ~is_moved, likelihood
+
+
+def is_of_result(features: Container[str]) -> bool:
+    """Whether these features say where points were found. napari-deeplabcut's trackers merely copy that."""
+    return "found_x" in features and QUERY_FRAME not in features
 
 
 def has_moved(positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any]) -> Bool[np.ndarray, " R"]:
