@@ -143,8 +143,8 @@ def finish_video(
     stop: Stop,
 ) -> Outcome:
     """Do what is left of a run, and write its missing files. Raises ValueError if any of that fails."""
-    video, run = files.request.video, files.request.run
-    journal = Journal(args.out / HIDDEN / run) if run else None
+    video = files.request.video
+    journal = journal_of(files.request)
     failures: list[str] = []
     if files.has_tracks():
         result, contents = saved_result(files, names, source), files.written["npz"].contents
@@ -177,6 +177,14 @@ def finish_video(
     if journal is not None and not files.missing():
         journal.remove()
     return Outcome("tracked" if contents.is_finished else "stopped", studies.as_reviewed(contents, files))
+
+
+def journal_of(request: Request) -> Journal | None:
+    """A detector's search does not depend on its keyframes, so it goes on although they have changed."""
+    if not request.run:
+        return None
+    own = request.out / HIDDEN / request.run  # earlier releases kept a journal for each set of keyframes
+    return Journal(own if own.exists() else own.with_name(request.uncorrected_run or request.run))
 
 
 def saved_result(files: ResultFiles, names: Names, source: FrameSource) -> Result:

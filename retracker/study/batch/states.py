@@ -120,5 +120,5 @@ class ResultStates(ResultFolder):
         is_inherited = result is not None and not result.contents.run and not done.has_points
         if done.detected == 1 or done.is_clicked or is_inherited:
             return State.DONE if self._run_of is None else State.OUTDATED
-        is_begun = self.journals and self.run_of(video, done.keyframes, deadline) in self.journals
+        is_begun = self.journals and self.run_of(video, (), deadline) in self.journals
         return State.PARTLY if result or done.detected or is_begun else State.UNTRACKED
