@@ -4,7 +4,7 @@ import { own } from "./api.js";
 import { mayLoseKeyframes } from "./losses.js";
 
 export class Answers {
-  // Callbacks in `on`: view() gives { points, selected, t }; change(ask) makes an edit; select(id); next(); mend(); render()
+  // Callbacks in `on`: view() gives { points, selected, t }; hasArrived(); change(ask) makes an edit; select(id); next(); mend(); render()
   constructor(review, on) {
     this.review = review;
     this.on = on;
@@ -59,7 +59,7 @@ export class Answers {
 
   // Make the edit that answers for these points in frame t, or for a touch without any.
   async give(ids, t, ask) {
-    if (this.turning) return null;
+    if (this.turning || !this.on.hasArrived()) return null;
     const { review } = this;
     const { current: question, open } = review;
     const { points } = this.on.view();

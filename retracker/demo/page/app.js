@@ -45,6 +45,7 @@ let spreadAt = null; // the state of the work in which the server was last asked
 let isQuestionDue = false; // the review goes on when tracking ends
 let edited = []; // the video of each edit in this step, so that undoing can follow the review back
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
+let numVisits = 0; // to videos whose state has yet to arrive
 
 const stage = new Stage($("stage"), {
   place: (xy, point, t) => (isLabelling() ? labelling.click(xy, point) : measuring.place(xy, point, t)),
@@ -105,6 +106,7 @@ const review = new Review({
 });
 const answers = new Answers(review, {
   view: () => ({ points, selected, t: shown }),
+  hasArrived,
   change,
   select: (id) => select(id, { reveal: true }),
   next: nextQuestion,
@@ -137,7 +139,7 @@ const tour = new Tour(review, videos, {
   isSpreading: () => points.areSpreading,
   toast,
 });
-const labelling = new Labelling(videos, { change, visit: turnTo, catchUp, toast, render: () => render() });
+const labelling = new Labelling(videos, { change, visit: turnTo, hasArrived, catchUp, toast, render: () => render() });
 const detector = new Detector(videos, {
   toast,
   applied: () => catchUp().then(() => steps.go("review")),
@@ -188,6 +190,11 @@ function isLabelling() {
   return steps.current === "label";
 }
 
+// Whether the frame that was asked for is on the canvas. Until then, an answer may be meant for either frame.
+function hasArrived() {
+  return !numVisits && stage.picture !== null && (player.playing || shown === player.wanted);
+}
+
 // Begin with the step that the work has come to.
 function chooseStep() {
   const hasTracks = points.list.some((point) => point.kind === "detected" && point.hasTrack);
@@ -226,7 +233,9 @@ function show(state, t = 0) {
   take(state);
   tracking.watch(state.job);
   if (state.lacks_rate && !state.measuring.fps) toast("This is slow motion: enter the camera's rate under Measure");
-  return player.seek(t);
+  const arrival = player.seek(t);
+  render(); // so that nothing goes on with the video that was left
+  return arrival;
 }
 
 async function reopen() {
@@ -234,7 +243,9 @@ async function reopen() {
 }
 
 async function visit(key, t = 0) {
-  await show(await call("GET", `api/sessions/${key}`), t);
+  numVisits += 1;
+  const state = await call("GET", `api/sessions/${key}`).finally(() => { numVisits -= 1; });
+  await show(state, t);
 }
 
 // Show a whole frame of any open video.
@@ -424,9 +435,14 @@ async function nextQuestion() {
 }
 
 // In a review, the last answer may lie in the video before.
-async function undo() {
+async function undo({ onlyAnswers = false } = {}) {
   await Promise.all(answers.edits);
   await answers.turning;
+  if (tracking.active) return;
+  if (onlyAnswers && !edited.length) {
+    toast("There is no answer to take back");
+    return;
+  }
   toast(""); // it spoke of what is taken back
   const isReview = steps.current === "review";
   const session = edited.pop();
@@ -611,7 +627,7 @@ const inMeasuring = (id) => () => {
 const KEYS = [
   ["Labelling", [
     [["h"], "this part is hidden; with Shift the rest of its animal, too", inLabelling((event) => labelling.hide({ wholeAnimal: event.shiftKey }))],
-    [["Backspace"], "take back the last label", inLabelling(() => labelling.takeBack())],
+    [["Backspace"], "take back the last label, or line of the skeleton", inLabelling(() => labelling.takeBack())],
     [["ArrowUp", "ArrowDown"], "choose another part", inLabelling((_, key) => labelling.choose(key === "ArrowUp" ? -1 : 1))],
     [["Delete"], "remove its label", inLabelling(() => labelling.remove())],
     [["Enter"], "accept the guesses, or skip the frame", inLabelling(() => labelling.proceed())],
@@ -634,7 +650,7 @@ const KEYS = [
     [["y"], "it is right, and so are the circled ones; with Shift all named points", (event) => (event.shiftKey ? confirmFrame() : answers.right())],
     [["h"], "it really is hidden in this frame; with Shift all parts of the question", (event) => answers.hidden({ all: event.shiftKey })],
     [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => !isLabelling() && $("wrong").click()],
-    [["Backspace"], "in a review, take back the last answer", () => steps.current === "review" && $("undo").click()],
+    [["Backspace"], "in a review, take back the last answer", () => steps.current === "review" && undo({ onlyAnswers: true }).catch(complain)],
     [["Delete", "Backspace"], "remove it in all frames", () => selected !== null && remove(selected)],
     [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
   ]],

@@ -10,13 +10,13 @@ const LINGER_MS = 200; // the last label of a frame is seen before the next fram
 const MORE_FRAMES = 5;
 
 export class Labelling {
-  // Callbacks in `on`: change(ask) makes an edit, visit(session, t), catchUp(), render(), toast(text, options)
+  // Callbacks in `on`: change(ask) makes an edit, visit(session, t), hasArrived(), catchUp(), render(), toast(text, options)
   constructor(videos, on) {
     Object.assign(this, { videos, on });
     this.view = {}; // what show() was given last
     this.chosen = null; // the name of the point that comes next, if not the first without an answer
     this.joining = null; // while the skeleton is drawn: the ends of the line so far
-    this.history = []; // { session, t, answers }: what was there before each label
+    this.history = []; // what was there before each label, { session, t, answers }, or line of the skeleton, { edges }
     this.suggesting = false;
     this.queue = Promise.resolve();
     this.form = new SchemeForm({ submit: (scheme, count) => this.inTurn(() => this.name(scheme, count)), closed: on.render });
@@ -41,10 +41,10 @@ export class Labelling {
     this.queue = this.queue.then(act).catch((error) => this.on.toast(error.message, { bad: true })).then(this.on.render);
   }
 
-  // The same, unless another frame is shown by then.
+  // The same, unless another frame is on its way, or is shown by then.
   inThisFrame(act) {
     const { session, t } = this.view;
-    if (this.isReady) this.inTurn(() => session === this.view.session && t === this.view.t && act());
+    if (this.isReady && this.on.hasArrived()) this.inTurn(() => session === this.view.session && t === this.view.t && act());
   }
 
   get isReady() {
@@ -186,8 +186,15 @@ export class Labelling {
   }
 
   takeBack() {
+    const isJoining = Boolean(this.joining);
+    if (this.joining?.length) {
+      this.join(null);
+      return;
+    }
     this.inTurn(async () => {
+      if (isJoining && !this.history.at(-1)?.edges) return this.on.toast("No line to take back. To remove an earlier one, click its two parts");
       const last = this.history.pop();
+      if (last?.edges) return this.videos.change("PUT", "scheme", last);
       if (!last) return this.on.toast("No label to take back. To remove an earlier one, choose it in the list and press Delete");
       await this.on.visit(last.session, last.t);
       await this.send(last.t, last.answers, { back: true });
@@ -213,10 +220,11 @@ export class Labelling {
     this.joining = entry && entry.part !== this.joining[0]?.part ? [...this.joining, entry] : [];
     if (this.joining.length === 2) {
       const ends = this.joining.splice(0).map(({ part }) => part);
-      this.inTurn(() => {
+      this.inTurn(async () => {
         const { edges } = this.videos.scheme;
         const others = edges.filter((edge) => !ends.every((part) => edge.includes(part)));
-        return this.videos.change("PUT", "scheme", { edges: others.length < edges.length ? others : [...edges, ends] });
+        await this.videos.change("PUT", "scheme", { edges: others.length < edges.length ? others : [...edges, ends] });
+        this.history.push({ edges });
       });
     }
     this.on.render();
