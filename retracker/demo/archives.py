@@ -6,11 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 from secrets import token_hex
 
-from retracker.demo.downloads import IN_PIXELS_ONLY, Download, is_placed, unit_of
+from retracker.demo.downloads import Download, remarks_on_file, unit_of
 from retracker.demo.uploads import file_stem
 from retracker.demo.workspace import Workspace
 from retracker.media.track_files import distinct
-from retracker.study.batch.states import State
 from retracker.study.errors import Conflict, UserError
 from retracker.study.project.session import Session
 
@@ -19,7 +18,6 @@ UNTRACKED = "Left out, as they have no tracks"
 UNREADABLE = "Left out, as they cannot be read"
 INCOMPLETE = "Tracked only in part, so their files are named incomplete"
 EXCERPT = "Cut to the frames that you chose with I and O"
-OUTDATED = "Not tracked with the present detector and options"
 
 Remarks = dict[str, list[str]]  # with the names of their videos
 
@@ -44,7 +42,8 @@ def write_archive(
             download = write(session)
             if download.missing:
                 remarks[INCOMPLETE].append(f"{session.video.name} ({'. '.join(download.missing)})")
-            for on_file in _remarks_on_file(workspace, session, download):
+            is_cut = len(session.work.span) < session.clip.num_frames
+            for on_file in remarks_on_file(download, session, workspace) + [EXCERPT] * is_cut:
                 remarks[on_file].append(session.video.name)
             archive.write(download.path, stem + download.ending)
             download.path.unlink()
@@ -56,13 +55,6 @@ def write_archive(
             paragraphs = ("\n  ".join([f"{remark}:", *names]) for remark, names in remarks.items())
             archive.writestr(NOTES, "\n\n".join(paragraphs) + "\n")
     return path, remarks
-
-
-def _remarks_on_file(workspace: Workspace, session: Session, download: Download) -> list[str]:
-    is_outdated = not download.missing and workspace.state_of(session) in (State.OUTDATED, State.FAILED)
-    is_cut = len(session.work.span) < session.clip.num_frames
-    is_in_pixels = download.kind == "csv" and not is_placed(session)
-    return [OUTDATED] * is_outdated + [EXCERPT] * is_cut + [IN_PIXELS_ONLY] * is_in_pixels
 
 
 def _why_left_out(workspace: Workspace, session: Session) -> str:

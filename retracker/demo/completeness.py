@@ -17,7 +17,8 @@ NOT_UPDATED = "Corrections have not reached the frames around them"
 def missing_tracks(session: Session) -> list[str]:
     """Say what has yet to be tracked in the chosen frames.
 
-    A clicked point begins at its first keyframe, and a detector may miss a part, so neither is a lack.
+    A clicked point begins at its first keyframe, and a detector may miss a part or not have learnt it.
+    None of these is a lack.
     """
     names: dict[str, list[str]] = defaultdict(list)  # of the points, by what they lack
     with session.lock:
@@ -25,11 +26,19 @@ def missing_tracks(session: Session) -> list[str]:
         rows = slice(span.start, span.stop)
         detected = [point.track["known"][rows] for point in session.detected_points() if point.has_track]
         is_detected = np.any(detected, axis=0)
-        for point in session.points.values():
+        unlearnt = unlearnt_points(session)
+        for point in (point for key, point in session.points.items() if key not in unlearnt):
             is_known = is_detected if point.kind is Kind.DETECTED else point.track["known"][rows]
             if lack := _lack_of(point, span, is_known):
                 names[lack].append(point.name or f"#{point.key}")
         return [TRACKING] * session.job.active + [f"{lack}: {listed(own)}" for lack, own in names.items()]
+
+
+def unlearnt_points(session: Session) -> set[int]:
+    """Find the keys of the labelled parts to which a detector has given no track, as it has to others."""
+    with session.lock:
+        untracked = {point.key for point in session.detected_points() if not point.has_track}
+        return untracked if session.is_detected else set()
 
 
 def _lack_of(point: Point, span: range, is_known: Bool[np.ndarray, " T"]) -> str:

@@ -1,7 +1,7 @@
 """Downloads: tracks as tables, for other programs, or drawn."""
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -11,10 +11,11 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
-from retracker.demo.completeness import missing_tracks
+from retracker.demo.completeness import missing_tracks, unlearnt_points
 from retracker.demo.curves import FitChoice
+from retracker.demo.workspace import Workspace
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.records import Edges
+from retracker.media.labels.records import Edges, listed
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
@@ -30,8 +31,11 @@ from retracker.results.angles import AnglePainter
 from retracker.results.fitting import TIME
 from retracker.results.measuring import Measurement, measure
 from retracker.results.review import write_stretches
+from retracker.study.batch.states import State
 from retracker.study.errors import Conflict, NotFound, naming
+from retracker.study.project.labelling import points_of
 from retracker.study.project.measuring import Measuring
+from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
 from retracker.study.project.session_results import result_of, tracked_result
 from retracker.study.setup.setups import IN_PIXELS, Setup, in_pixels, stated_in, without
@@ -45,6 +49,8 @@ FORMATS = {
 }
 IN_PIXELS_ONLY = "Measured in pixels, as the setup could not be placed; confirm or move it under Measure"
 INCOMPLETE = "This download is incomplete, and is named so. Track the rest, and download it again."
+OUTDATED = "Not tracked with the present detector and options"
+UNLEARNT = "Only labelled, and not tracked until you learn again and apply the detector"
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
 
 
@@ -69,6 +75,7 @@ def write_download(
     measured: bool = False,
     min_confidence: float = MIN_CONFIDENCE,
     edges: Edges = (),
+    left_out: Collection[int] = (),
 ) -> Download:
     """Write a new file in the session's folder. Raises UserError if there is no point.
 
@@ -84,7 +91,8 @@ def write_download(
     with naming(session.clip.path, session.clip.name):
         with session.lock:
             clip, work, setup = session.clip, session.work, trusted_setup(session)
-            result, known = result_of(session, session.points)
+            work = work.changed(points={key: one for key, one in work.points.items() if key not in left_out})
+            result, known = result_of(session, work.points)
             missing = missing_tracks(session)
         result = replace(result, edges=edges)
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
@@ -105,10 +113,32 @@ def write_download(
     return Download(path, kind, missing)
 
 
-def remarks_on(download: Download, session: Session) -> list[str]:
+def abandoned_points(session: Session, scheme: Scheme) -> set[int]:
+    """Find the keys of the parts that were taken from the scheme before they had a track."""
+    with session.lock:
+        named = {point.key for point in points_of(session.work, scheme).values()}
+        return unlearnt_points(session) - named - session.work.measuring.followed
+
+
+def remarks_on(download: Download, session: Session, workspace: Workspace) -> list[str]:
     """What the page says with the download of one video."""
     lacks = ["\n".join([INCOMPLETE, *download.missing])] if download.missing else []
-    return lacks + [IN_PIXELS_ONLY] * (download.kind == "csv" and not is_placed(session))
+    return lacks + remarks_on_file(download, session, workspace)
+
+
+def remarks_on_file(download: Download, session: Session, workspace: Workspace) -> list[str]:
+    """Say what neither a file nor its name shows, whether it is downloaded alone or with the others."""
+    is_outdated = not download.missing and workspace.state_of(session) in (State.OUTDATED, State.FAILED)
+    with session.lock:
+        keys = unlearnt_points(session) - abandoned_points(session, workspace.scheme)
+        unlearnt = [point.name for key, point in session.points.items() if key in keys]
+    is_in_pixels = download.kind == "csv" and not is_placed(session)
+    remarks = {
+        OUTDATED: is_outdated,
+        f"{UNLEARNT}: {listed(unlearnt)}": unlearnt,
+        IN_PIXELS_ONLY: is_in_pixels,
+    }
+    return [remark for remark, applies in remarks.items() if applies]
 
 
 def colours_of(work: Work) -> list[Sequence[int]]:

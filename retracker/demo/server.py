@@ -35,6 +35,7 @@ from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.demo.downloads import (
     FORMATS,
     Download,
+    abandoned_points,
     measure_points,
     remarks_on,
     unit_of,
@@ -507,7 +508,7 @@ class Demo:
         measured = request.query_params.get("measured") == "1"
         percent = query_numbers(request, "min_confidence_percent", round(100 * MIN_CONFIDENCE))[0]
         min_confidence = min(percent, 100) / 100
-        edges = self._workspace.scheme.edges
+        scheme = self._workspace.scheme
 
         def write(one: Session) -> Download:
             if kind == "csv":
@@ -515,13 +516,19 @@ class Demo:
             if request.query_params.get("spread") == "1":
                 self._worker.finish_spreading(one)
             return write_download(
-                one, kind, style, measured=measured, min_confidence=min_confidence, edges=edges
+                one,
+                kind,
+                style,
+                measured=measured,
+                min_confidence=min_confidence,
+                edges=scheme.edges,
+                left_out=abandoned_points(one, scheme),
             )
 
         if request.query_params.get("all") == "1":
             return self._download_all(kind, write)
         download = write(session)
-        remarks = remarks_header(remarks_on(download, session))
+        remarks = remarks_header(remarks_on(download, session, self._workspace))
         return send_and_delete(download.path, session, download.ending, remarks)
 
     def _download_all(self, kind: str, write: Callable[[Session], Download]) -> Response:

@@ -27,6 +27,7 @@ from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
 from retracker.study.project.clips import open_clip
+from retracker.study.results.result_files import files_named
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
 from beetles import PARTS, QUICK, render, walk, write_video
@@ -175,16 +176,52 @@ def test_a_replaced_detector_is_kept(app, folder, detector):
     assert (folder / "tracks/detector_earlier1.safetensors").read_bytes() == detector.read_bytes()
 
 
-def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, folder, detector, monkeypatch):
+def test_outdated_tracks_are_downloaded_with_the_same_remark_alone_and_with_all(app, detector):
+    assert app.ask(0, "GET", "/download/csv").headers["retracker-remarks"] == "[]"
+    app.open_detector(detector.with_stem("other"))
+    [remark] = json.loads(app.ask(0, "GET", "/download/csv").headers["retracker-remarks"])
+    assert app.export()[1] == [f"{remark} (2): {', '.join(NAMES)}"]
+
+
+@pytest.fixture
+def searched(folder, detector, monkeypatch):
+    """Stops the command halfway through the second video, and counts the frames of all its runs."""
+
     @contextmanager
     def interruptible():
         yield lambda: 130 * (saves.call_count >= 5)
 
     (folder / "tracks/bö/day 1_tracks.npz").unlink()
     monkeypatch.setattr("retracker.tracking.journal.Journal.save_if_due", saves := Mock())
-    monkeypatch.setattr("retracker.shell.interruptible", interruptible)
-    with pytest.raises(AssertionError, match="130"):
+    with monkeypatch.context() as patch, pytest.raises(AssertionError, match="130"):
+        patch.setattr("retracker.shell.interruptible", interruptible)
         command(folder, detector)
+    return saves
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_a_video_goes_on_where_it_was_stopped_although_it_was_corrected_since(
+    start, folder, detector, searched, is_of_earlier_release
+):
+    with start(folder) as app:
+        app.open_detector(detector)
+        app.label(1, 2, [50, 60])
+    if is_of_earlier_release:  # which named a journal after the run with its keyframes
+        ahead = copytree(folder, folder.with_name("ahead"))
+        command(ahead, detector)
+        run = files_named(ahead / "tracks", "bö/day 1").written["npz"].contents.run
+        [state] = folder.glob("tracks/.retracker/*/state.zip")
+        state.parent.rename(state.parent.with_name(run))
+    searched.reset_mock()
+    num_done = files_named(folder / "tracks", "bö/day 1").written["npz"].contents.num_frames
+    command(folder, detector)
+    result = retracker.read_tracks(folder / "tracks/bö/day 1_tracks.npz")
+    assert (searched.call_count, result.tracks[2, 0].tolist()) == (12 - num_done, [50, 60])
+    assert not list(folder.glob("tracks/.retracker/*/state.zip"))
+
+
+@pytest.mark.usefixtures("searched")
+def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, folder):
     with start(folder) as app:
         assert app.states() == ["done", "partly"]
         assert app.export()[0].namelist() == [

@@ -5,9 +5,9 @@ import json
 import zipfile
 from threading import Event
 
-from test_more_frames import PARTS, detected, label_a_new_part
+from test_more_frames import PARTS, detected, label_a_new_part, set_parts
 
-from retracker.demo.downloads import FORMATS
+from retracker.demo.downloads import FORMATS, UNLEARNT
 
 
 def lacks(page, kind="csv"):
@@ -54,12 +54,35 @@ def test_a_detector_s_missing_frames_count_only_if_they_are_chosen(page):
     assert lacks(page) == ["Not tracked in frame 5: nose, back, tail"]
 
 
-def test_a_correction_spreads_first_and_a_part_that_is_only_labelled_is_named(page):
+def test_a_correction_spreads_first(page):
     give(page, 6)
     page.correct(1, 3, [45, 30])
     assert lacks(page) == []
+
+
+def remarks(page):
+    return json.loads(page.client.get(f"{page.url}/download/csv").headers["retracker-remarks"])
+
+
+def test_a_part_that_the_detector_has_not_learnt_is_named_and_is_no_lack(page):
+    give(page, 6)
     label_a_new_part(page)
-    assert lacks(page) == ["Not tracked at all: ear"]
+    assert (lacks(page), remarks(page)) == ([], [f"{UNLEARNT}: ear"])
+    assert page.tracks().names == (*PARTS, "ear")
+
+
+def test_such_a_part_leaves_the_export_with_its_name_and_keeps_its_label(page):
+    give(page, 6)
+    label_a_new_part(page)
+    set_parts(page, *PARTS)
+    assert (remarks(page), page.tracks().names) == ([], PARTS)
+    assert all(lacks(page, kind) == [] for kind in FORMATS)
+    assert page.ask("GET")["changed"][-1]["anchors"] == [[0, 50, 50]]
+
+
+def test_a_video_that_is_only_labelled_is_incomplete(page):
+    label_a_new_part(page)
+    assert "Not tracked at all: nose, back, tail" in remarks(page)[0]
 
 
 def test_a_download_during_tracking_says_so(page, monkeypatch):
