@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from unicodedata import normalize
 
+from retracker.demo.merging import left_empty
 from retracker.media.extracted_frames import VIDEOS, write_labelled_frames, write_portable_configuration
 from retracker.media.files import replacing
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
@@ -21,23 +22,32 @@ from retracker.study.project.session import Session
 
 TASK = "labels"  # the project's name in DeepLabCut
 FORBIDDEN = re.compile(r'[<>:"/\\|?*\x00-\x1f]')  # in the name of a file on Windows
+INCOMPLETE = "Left out, as DeepLabCut would learn their other parts as hidden"
+ADVICE = "To export such a frame, answer for all its parts under Label"
 MAX_STEM_BYTES = 200  # file systems take 255
 
 
 def write_deeplabcut_project(sessions: Iterable[Session], scheme: Scheme, path: Path) -> list[str]:
     """Write a zip with ``config.yaml`` and ``labeled-data``. Raises UserError if there are no labels.
 
-    It holds the frames in which a person placed or confirmed a point, and no videos. Returns remarks.
+    It holds the frames in which a person has answered for every point, and no videos. Returns remarks.
     """
     sessions = list(sessions)
     scheme = scheme if scheme.points else _scheme_of_named_points(sessions)
     points = list(scheme.points)
     names = _file_names([session.clip.name for session in sessions])
+    labelled = [_labels_of(session, scheme) for session in sessions]
+    left_out = [
+        f"{session.video.name} (frame{'s' * (len(frames) > 1)} {listed(map(str, frames))})"
+        for session, (_, frames) in zip(sessions, labelled, strict=True)
+        if frames
+    ]
+    remarks = [f"{INCOMPLETE}: {listed(left_out)}. {ADVICE}"] if left_out else []
     with TemporaryDirectory(prefix="retracker-") as temporary:
         project = Path(temporary) / TASK
         videos = []
-        for session, name in zip(sessions, names, strict=True):
-            if not (labels := _placed_labels(session, scheme)):
+        for session, name, (labels, _) in zip(sessions, names, labelled, strict=True):
+            if not labels:
                 continue
             clip = session.clip
             video = StoredVideo.at(f"{VIDEOS}/{name}", clip.size)
@@ -46,14 +56,19 @@ def write_deeplabcut_project(sessions: Iterable[Session], scheme: Scheme, path: 
                 write_labelled_frames(folder, clip.path, clip.num_frames, labels, points)
             videos.append(video)
         if not videos:
-            raise Conflict("there are no labels: name the parts, and place them first")
+            advice = (
+                "answer for all parts of a frame under Label"
+                if left_out
+                else "name the parts, and place them first"
+            )
+            raise Conflict(f"there are no labels{' of a whole frame' * bool(left_out)}: {advice}")
         write_portable_configuration(project, videos, points, scheme.edges)
 
         with replacing(path) as partial, zipfile.ZipFile(partial, "w") as archive:
             for file in sorted(project.rglob("*")):
                 archive.write(file, file.relative_to(project))
     unlisted = [name for session in sessions for name in _unlisted_points(session, scheme)]
-    return [f"Left out, as they are not under Names: {listed(unlisted)}"] if unlisted else []
+    return remarks + [f"Left out, as they are not under Names: {listed(unlisted)}"] * bool(unlisted)
 
 
 def _unlisted_points(session: Session, scheme: Scheme) -> list[str]:
@@ -70,15 +85,24 @@ def _scheme_of_named_points(sessions: Sequence[Session]) -> Scheme:
     return Scheme.of([(point.individual or unstated, point.part) for point in points], ())
 
 
-def _placed_labels(session: Session, scheme: Scheme) -> list[Label]:
-    """List the positions that a person gave. DeepLabCut has only an empty cell for a hidden point."""
+def _labels_of(session: Session, scheme: Scheme) -> tuple[list[Label], list[int]]:
+    """List the positions that a person gave in complete frames, and the numbers of the other labelled frames.
+
+    DeepLabCut takes an empty cell for a hidden point. A cell that came empty from its project stays so.
+    """
     with session.lock:
         points = points_of(session.work, scheme)
-    return [
+        answered = left_empty(session.work, scheme)
+    answered |= {(int(label.frame), role) for role, point in points.items() for label in point.answers}
+    labels = [
         Label(part, t, x, y, individual)
         for (individual, part), point in points.items()
         for t, x, y in point.labels
     ]
+    roles = scheme.points
+    frames = {int(label.frame) for label in labels}
+    incomplete = {t for t in frames if any((t, role) not in answered for role in roles)}
+    return [label for label in labels if label.frame not in incomplete], sorted(incomplete)
 
 
 def _file_names(names: Sequence[str]) -> list[str]:

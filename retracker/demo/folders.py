@@ -23,7 +23,6 @@ from retracker.study.project.sources import MAX_VIDEOS, Source, contents_of
 from retracker.study.project.store import rename_points
 from retracker.study.project.stored_work import UNREADABLE
 from retracker.study.results.following import follow_videos
-from retracker.study.setup.links import SetupLink
 
 log = logging.getLogger(__name__)
 
@@ -57,21 +56,20 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         is_whole, on_saved = _open_saved(workspace, saved)
         remarks += on_saved
     returned = _restore_from_copies(workspace, saved) if saved.exists() else []
-    if (spare := spare_of(saved)).exists():
-        advice = f"if it is the latest one, end the app and rename it to {saved.name}"
-        remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
+    remarks += _on_spare(saved)
 
     for session in workspace.sessions:
         restore_record(session.stored, workspace.results.of(session.video.path))
-    if saved.exists() and contents.labelled:
-        _withhold_labels(workspace, saved)
-    remarks += import_labels(source, contents, sessions, workspace.scheme)
+    withheld = _under_former_names(workspace, saved) if saved.exists() and contents.labelled else []
+    imports = {one: one.imported for one in workspace.sessions if one.is_used or one in withheld}
+    remarks += import_labels(source, contents, sessions, workspace, withheld)
     workspace.refresh(sessions.values())
     remarks += _load_first(workspace)
     if not any(one.is_loaded for one in workspace.sessions):
         raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
     autosave = Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole)
-    if returned:  # the commands do not read the copies
+    # The commands read neither the copies nor the other program's labels.
+    if returned or any(one.imported != imported for one, imported in imports.items()):
         autosave.mark_unsaved()
     return autosave, remarks
 
@@ -82,6 +80,13 @@ def _playable(source: Path, contents: Source) -> tuple[list[Path], list[str]]:
     others = sorted(name_in(source, video).as_posix() for video in {*contents.videos} - {*videos})
     left_out = f"left out frame folders, image stacks and DICOM ({counted(others)})"
     return videos, [f"{left_out}, which only retracker track reads"] * bool(others) + contents.remarks
+
+
+def _on_spare(saved: Path) -> list[str]:
+    if not (spare := spare_of(saved)).exists():
+        return []
+    advice = f"if it is the latest one, end the app and rename it to {saved.name}"
+    return [f"{spare} has work that was saved while {saved.name} could not be written; {advice}"]
 
 
 def _list(workspace: Workspace, video: Path, relative: Path) -> Session:
@@ -158,16 +163,19 @@ def _open_study(workspace: Workspace, project: Project) -> list[str]:
     return missing
 
 
-def _withhold_labels(workspace: Workspace, saved: Path) -> None:
-    """Another program's labels go by name, so a video that has got another's name must not import them."""
+def _under_former_names(workspace: Workspace, saved: Path) -> list[Session]:
+    """List the videos that have got another's name, by which its labels would go to them."""
     videos = Project(saved, str(saved)).videos()
-    by_name = {one.video.name: one for one in workspace.sessions if not one.is_used}
-    present = paired(videos, [one.video for one in workspace.sessions], workspace.home)
-    for video in (videos[n] for n in present):
-        successor = by_name.get(video.video.name)
-        if successor and not video.is_of(successor.video.path):
-            with suppress(UserError):  # only a video of which nothing is saved imports labels
-                workspace.store.set_link(successor, SetupLink())
+    sessions = list(workspace.sessions)
+    pairs = paired(videos, [one.video for one in sessions], workspace.home)
+    renamed = {
+        videos[n].video.name: videos[n]
+        for n in pairs
+        if sessions[pairs[n]].video.name != videos[n].video.name
+    }
+    return [
+        one for one in sessions if (video := renamed.get(one.video.name)) and not video.is_of(one.video.path)
+    ]
 
 
 def _sessions_of(workspace: Workspace, videos: list[Project]) -> list[Session | None]:

@@ -12,6 +12,8 @@ from retracker.media.labels.tracked_video import tracked_video
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session
 
+NOT_LEARNT = "points that are not under Names are not learnt"
+
 
 def remark_on_video(path: Path, name: str, session: Session, sessions: Iterable[Session]) -> str:
     """Say that a file is of another open video than the one that it is added to; empty if it may not be."""
@@ -38,4 +40,4 @@ def remark_on_names(labels: Labels, scheme: Scheme) -> str:
     known = set(roles.values())
     known |= {label.name for label in labels.records if (label.individual, label.part) in roles}
     unknown = [name for name in labels.names or () if name and normalize("NFC", name) not in known]
-    return f"points that are not under Names are not learnt ({listed(unknown)})" if roles and unknown else ""
+    return f"{NOT_LEARNT} ({listed(unknown)})" if roles and unknown else ""

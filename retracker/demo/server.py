@@ -213,6 +213,7 @@ class Demo:
             Route("/api/workspace/scheme", self.set_scheme, methods=["PUT"]),
             Route("/api/workspace/scheme/file", self.upload_scheme, methods=["PUT"]),
             Route("/api/workspace/suggestions", self.suggest, methods=["POST"]),
+            Route("/api/workspace/dispute", self.decide, methods=["POST"]),
             Route("/api/workspace/detect", self.detect_all, methods=["POST"]),
             Route("/api/workspace/cancel", self.cancel_all, methods=["POST"]),
             Route("/api/workspace/deeplabcut", self.download_labels),
@@ -344,6 +345,14 @@ class Demo:
     async def suggest(self, request: Request) -> Response:
         await run_in_threadpool(self._workspace.suggest, integer(await json_body(request), "count"))
         return self.overview(request)
+
+    async def decide(self, request: Request) -> Response:
+        """Keep the app's version of a disputed label, or take the other program's."""
+        body = await json_body(request)
+        choice = {"takes_theirs": body.get("theirs") is True, "for_all": body.get("all") is True}
+        cell = integer(body, "t"), (str(body.get("individual")), str(body.get("part")))
+        await run_in_threadpool(self._workspace.decide, str(body.get("session")), cell, **choice)
+        return JSONResponse({})
 
     async def label(self, request: Request) -> Response:
         return await self.edit(partial(set_labels, self._workspace.scheme), request)

@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 
 from retracker import host
 from retracker.demo.learner import Learner
+from retracker.demo.merging import decide, dispute_json
 from retracker.demo.publishing import Publisher
 from retracker.demo.sessions import Sessions
 from retracker.demo.suggestions import shares_of, varied_frames
@@ -28,6 +29,8 @@ from retracker.study.batch.states import ResultStates, State
 from retracker.study.errors import MissingVideo, UserError, naming
 from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import ListedVideo, SessionClip, open_clip
+from retracker.study.project.imported import Cell
+from retracker.study.project.labelling import points_of
 from retracker.study.project.listing import WorkDone, work_done
 from retracker.study.project.opened_tracks import detected_result
 from retracker.study.project.pairing import is_replaced, paired
@@ -250,14 +253,52 @@ class Workspace:
         if scheme.points != self.scheme.points:
             for session in self.sessions:
                 session.check_idle()
-            if parts := self.scheme.renamed_parts(scheme):
-                self.learner.rename(parts)
-            for session in self.sessions:
-                rename_points(session, self.scheme, scheme)
-            successors = self.scheme.successors(scheme)
-            self.renamed = {former: successors.get(role, role) for former, role in self.renamed.items()}
+            self._free_names(scheme)
+            successors = self._rename(self.scheme, scheme)
             self.renamed |= successors | {role: role for role in scheme.points}
         self.scheme = scheme
+
+    def _rename(self, before: Scheme, after: Scheme) -> dict[Role, Role]:
+        if parts := before.renamed_parts(after):
+            self.learner.rename(parts)
+        for session in self.sessions:
+            rename_points(session, before, after)
+        successors = before.successors(after)
+        self.renamed = {former: successors.get(role, role) for former, role in self.renamed.items()}
+        return successors
+
+    def _free_names(self, scheme: Scheme) -> None:
+        """Let nothing else go by a name that a later scheme gives to a point."""
+        self.results.scan()
+        results = filter(None, (self.results.of(one.video.path) for one in self.sessions))
+        tracked = {*self._present(role for result in results for role in result.roles)}
+        tracked.update(self.learner.outline.points if self.learner.number else ())
+        used, names = set(tracked), {name for role in (*tracked, *scheme.points) for name in role}
+        for work in (one.work for one in self.labelled()):
+            used |= {
+                role for role, one in points_of(work, self.scheme).items() if one.anchors or one.occluded
+            }
+            names |= {name for one in work.points.values() for name in (one.individual or "", one.part)}
+
+        holding, freed = self.scheme.making_way(scheme, used, names)
+        successors = self.scheme.successors(scheme)
+        successors |= {
+            role: other for role, other in holding.successors(freed).items() if role in tracked - {other}
+        }
+        meant = self._present(scheme.points)  # by these names in the results
+        if [successors.get(role, role) for role in meant] != list(scheme.points):
+            self._store_tracks()
+        if holding != freed:
+            self._rename(holding, freed)
+
+    def _store_tracks(self) -> None:
+        """Store the tracks of every video, so that it no longer finds them by their names in its result."""
+        for session in self.sessions:
+            if self.results.of(session.video.path):
+                with session.lock, suppress(UserError, OSError):  # the list, or saving, names the cause
+                    session.load()
+                    session.touch(())
+                    self.store.save(session)
 
     def include(self, roles: Iterable[Role], edges: Edges) -> None:
         """Take the scheme of a file or a detector if there is none, and otherwise add its skeleton."""
@@ -330,13 +371,22 @@ class Workspace:
                     sessions.remove(session)
 
     def to_json(self) -> dict[str, Any]:
-        """Describe the scheme."""
+        """Describe the scheme, and the next label that another program disputes."""
         colours = animal_colours(self.scheme.animals)
         points = [
             {"name": name, "individual": individual, "part": part, "colour": colours.get(individual)}
             for (individual, part), name in self.scheme.points.items()
         ]
-        return {"scheme": asdict(self.scheme) | {"points": points}}
+        dispute = dispute_json(self.sessions.by_key, self.scheme)
+        return {"scheme": asdict(self.scheme) | {"points": points}, "dispute": dispute}
+
+    def decide(self, key: str, cell: Cell, *, takes_theirs: bool, for_all: bool) -> None:
+        """Answer for a disputed label of a video, or for those of all videos."""
+        for session in self.sessions if for_all else [self.sessions[key]]:
+            with session.lock:
+                disputed = session.imported.disputed if session.imported else {}
+                if cells := list(disputed) if for_all else [cell]:
+                    decide(session, self.scheme, cells, takes_theirs=takes_theirs)
 
     def _frames_of(self, session: Session) -> frozenset[int]:
         return session.suggested.union(self.work_done(session).answers)

@@ -2,7 +2,6 @@
 
 import io
 import os
-import shutil
 import sys
 import tempfile
 import zipfile
@@ -125,6 +124,22 @@ def test_labels_and_the_skeleton_follow_a_renamed_part_and_a_second_animal(clien
     assert set_scheme(client, parts=["snout", "tail"], animals=["ann", "bob"])["edges"] == [["snout", "tail"]]
     page.ask("POST", "/undo")
     assert answers(page) == {"ann_snout": [[1, 5, 6]], "ann_tail": [1]}
+
+
+def test_a_part_keeps_its_labels_under_the_name_of_one_that_was_removed(client, two_videos):
+    set_scheme(client, parts=["tail"])
+    set_scheme(client, parts=["nose"])
+    assert [answers(page) for page in two_videos] == [
+        {"nose_earlier1": [[1, 5, 6]], "nose": [1]},
+        {"nose_earlier1": [], "nose": [[9, 7, 8]]},
+    ]
+
+
+def test_a_part_without_labels_takes_over_those_of_its_new_name(client, two_videos):
+    set_scheme(client, parts=["tail"])
+    set_scheme(client, parts=["tail", "typo"])
+    set_scheme(client, parts=["tail", "nose"])
+    assert answers(two_videos[0]) == {"nose": [[1, 5, 6]], "tail": [1]}
 
 
 def test_a_project_brings_all_videos_to_another_server(client, two_videos, connect, open_page):
@@ -488,16 +503,6 @@ def test_the_tracks_of_namesakes_are_downloaded_together(client, open_page, clip
         page.ask("POST", "/points/fixed", t=0, xy=[5, 6])
     archive = zipfile.ZipFile(io.BytesIO(client.get(f"{pages[2].url}/download/csv?all=1").content))
     assert archive.namelist() == ["street_tracks.csv", "street_2_tracks.csv"]
-
-
-@pytest.mark.parametrize("frames", [(1, 3), (1, 3, 4)])
-def test_frames_that_deeplabcut_has_labelled_after_the_app_are_named(start, tmp_path, frames):
-    deeplabcut(project := tmp_path / "project", "day1")
-    with start(project) as client:
-        label_video(client, 0)
-    deeplabcut(tmp_path / "later", "day1", frames)
-    shutil.copytree(tmp_path / "later/labeled-data", project / "labeled-data", dirs_exist_ok=True)
-    assert ("saved by the app lacks" in " ".join(remarks_on(project))) == (4 in frames)
 
 
 def test_a_project_of_videos_that_have_work_says_that_it_lists_them_twice(client, two_videos):

@@ -452,6 +452,31 @@ def test_a_renamed_part_is_renamed_in_videos_that_are_not_loaded(start, folder, 
         assert [[point["name"] for point in app.points(n)] for n in (0, 1)] == [parts, parts]
 
 
+HEAD, TAIL, *FEET = PARTS
+RENAMINGS = {  # the parts after each step, and the names of the detector's points in the end
+    "of a removed part": ([[TAIL, *FEET], [HEAD, *FEET]], [f"{HEAD}_earlier1", HEAD, *FEET]),
+    "of a renamed part": ([["snout", TAIL, *FEET], ["snout", HEAD, *FEET]], ["snout", HEAD, *FEET]),
+    "of each other": ([["x", TAIL, *FEET], ["x", HEAD, *FEET], [TAIL, HEAD, *FEET]], [TAIL, HEAD, *FEET]),
+}
+
+
+@pytest.mark.parametrize("case", RENAMINGS)
+def test_tracks_follow_a_part_that_gets_the_name(start, folder, detector, case):
+    steps, names = RENAMINGS[case]
+    with start(folder, detector_file=detector) as app:
+        tracks = [[point["xy"] for point in app.points(n)] for n in (0, 1)]
+    with start(folder, detector_file=detector) as app:
+        for parts in steps:
+            app.client.put("/api/workspace/scheme", json={"parts": parts}).raise_for_status()
+    with start(folder) as app:
+        assert app.client.get("/api/detector").json()["detector"]["points"] == names
+        for n in (0, 1):
+            assert [(one["name"], one["xy"]) for one in app.points(n)] == list(
+                zip(names, tracks[n], strict=True)
+            )
+    assert retracker.read_tracks(folder / "tracks/bö/day 1_tracks.npz").names == tuple(names)
+
+
 def test_labels_outlast_the_folder_of_results(start, folder, detector):
     with start(folder, detector_file=detector) as app:
         app.label(1, 5, [50, 60])
@@ -562,6 +587,7 @@ def test_the_result_of_a_namesake_is_said_to_be(app, folder, owner):
 def test_a_point_that_is_not_under_names_is_named_when_it_is_opened_and_exported(app):
     url = f"/api/sessions/{app.videos()[0]['session']}/points/table?name=a.csv"
     opened = app.client.post(url, content=f"t,x,y,name\n1,5,5,horn\n1,9,9,{PARTS[0]}\n").json()["remark"]
+    app.ask(0, "PUT", "/labels", t=1, answers=dict.fromkeys(PARTS[1:], "hidden"))
     exported = app.client.get("/api/workspace/deeplabcut").headers["retracker-remarks"]
     assert "not learnt (horn)" in opened and 'under Names: horn"' in exported
 

@@ -1,6 +1,7 @@
 """In a real browser: a key answers for the frame that is shown, and takes back only what it names."""
 
 import pytest
+from test_changed_labels import MOVED, OURS, answer, in_deeplabcut, project, start  # noqa: F401 -- fixtures
 from test_demo_browser import (  # noqa: F401 -- fixtures
     address,
     chromium,
@@ -8,6 +9,7 @@ from test_demo_browser import (  # noqa: F401 -- fixtures
     on_screen,
     page,
     press,
+    serving,
     wait,
 )
 from test_more_frames import PARTS, detected
@@ -100,3 +102,20 @@ def test_backspace_in_a_review_takes_back_answers_and_no_label(page, tmp_path):
     press(page, "Backspace")
     wait(page, "#toast:text-is('There is no answer to take back')")
     assert answers(page) == before == [[[0], [], []]]
+
+
+def test_labels_that_deeplabcut_has_changed_too_are_shown_and_decided(chromium, make_app, start, project):
+    with start(project) as client:
+        for t in (1, 3):
+            answer(client, t, nose=OURS)
+    in_deeplabcut(project, {1: MOVED, 3: None})
+    with serving(make_app(None, videos=project)) as address, chromium.new_context() as context:
+        context.set_default_timeout(120_000)
+        page = context.new_page()
+        page.goto(address)
+        wait(page, "#dispute:has-text('nose in frame 1 of day1.mp4')", '#stage[data-frame="1"]')
+        page.dblclick("text=Take DeepLabCut's", delay=60)
+        wait(page, "#dispute:has-text('removed in DeepLabCut')", '#stage[data-frame="3"]')
+        page.click("#dispute-ours")
+        page.wait_for_selector("#dispute", state="hidden")
+        assert answers(page)[0][0] == [[1, *MOVED], [3, *OURS]]

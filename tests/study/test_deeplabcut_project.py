@@ -20,7 +20,8 @@ from retracker.study.project.session import Session
 
 ONE = Scheme(parts=("nose", "öhr", "08"), edges=(("nose", "öhr"),))
 TWO = replace(ONE, animals=("ann", "bob"), landmarks=("corner",))
-NOSE = {"nose": Anchor(2, 10.25, 20.5)}
+UNSEEN = {"öhr": HIDDEN, "08": HIDDEN}
+NOSE = {"nose": Anchor(2, 10.25, 20.5), **UNSEEN}
 
 
 @pytest.fixture
@@ -59,7 +60,7 @@ def test_the_labels_and_the_skeleton_come_back(session_of, exported, scheme):
 
 def test_landmarks_beside_an_unnamed_animal_are_among_its_parts(session_of, exported):
     scheme = replace(ONE, landmarks=("corner",))
-    session = session_of({"corner": Anchor(2, 1, 1)}, scheme)
+    session = session_of({"corner": Anchor(2, 1, 1), "nose": HIDDEN, **UNSEEN}, scheme)
     assert positions(exported([session], scheme)) == {("", "corner"): (2, 1, 1)}
 
 
@@ -73,10 +74,19 @@ def test_a_hidden_part_comes_back_as_skipped(session_of, exported):
     assert [one.part for one in file.labels if one.is_skipped] == ["öhr"]
 
 
-def test_predictions_and_rejected_labels_are_left_out(session_of, exported):
-    session = session_of(NOSE | {"öhr": Predicted(2, 5, 5), "08": Anchor(2, 6, 6)})
-    session.mark_wrong(max(session.points), [(2, 2)])
-    assert positions(exported([session])) == {("", "nose"): NOSE["nose"]}
+@pytest.mark.parametrize("third", [None, Predicted(4, 5, 5), "marked as wrong"])
+def test_a_frame_in_which_a_part_has_no_answer_is_left_out_and_named(session_of, exported, tmp_path, third):
+    session, is_wrong = session_of(NOSE), isinstance(third, str)
+    label(
+        session,
+        ONE,
+        4,
+        {"nose": Anchor(4, 1, 1), "öhr": HIDDEN, "08": Anchor(4, 6, 6) if is_wrong else third},
+    )
+    session.mark_wrong(max(session.points), [(4, 4)] * is_wrong)
+    assert {one.frame for one in exported([session]).labels} == {2}
+    [remark] = write_deeplabcut_project([session], ONE, tmp_path / "again.zip")
+    assert "day1.mp4 (frame 4)" in remark
 
 
 def test_named_points_need_no_scheme(session_of, exported):
@@ -93,7 +103,7 @@ def test_each_video_keeps_its_labels_in_a_folder_of_its_own(session_of, exported
         "mouse2/Käfig 2.5.mp4": "Käfig 2.5",
         "12:30.mp4": "12_30",
     }
-    sessions = [session_of({"nose": Anchor(2, n, 1)}, name=name) for n, name in enumerate(folders)]
+    sessions = [session_of(NOSE | {"nose": Anchor(2, n, 1)}, name=name) for n, name in enumerate(folders)]
     file = exported([*sessions, session_of({}, name="unlabelled.mp4")])
     videos = {one.x: one.video.name for one in file.labels if one.has_position}
     assert videos == dict(enumerate(folders.values()))
@@ -105,7 +115,7 @@ def test_the_configuration_names_no_folder_of_the_server(session_of, exported, t
     assert [line.strip() for line in lines if "/" in line or "\\" in line] == ["videos/day1.mp4:"]
 
 
-@pytest.mark.parametrize("answers", [{}, {"nose": HIDDEN}])
+@pytest.mark.parametrize("answers", [{}, {"nose": HIDDEN}, {"nose": NOSE["nose"]}])
 def test_an_export_without_labels_is_refused(session_of, exported, answers):
     with pytest.raises(UserError, match="no labels"):
         exported([session_of(answers)])

@@ -3,6 +3,7 @@
 import { Answers } from "./answers.js";
 import { call, download, own, saveProject, use } from "./api.js";
 import { Detector } from "./detector.js";
+import { Disputes } from "./disputes.js";
 import { $, ignoreRepeats } from "./dom.js";
 import { fullFrame } from "./frames.js";
 import { describe, listen } from "./keys.js";
@@ -140,6 +141,14 @@ const tour = new Tour(review, videos, {
   toast,
 });
 const labelling = new Labelling(videos, { change, visit: turnTo, hasArrived, catchUp, toast, render: () => render() });
+const disputes = new Disputes(videos, {
+  visit: (key, t) => {
+    steps.go("label");
+    return turnTo(key, t);
+  },
+  catchUp,
+  failed: complain,
+});
 const detector = new Detector(videos, {
   toast,
   applied: () => catchUp().then(() => steps.go("review")),
@@ -556,7 +565,8 @@ function render(picture) {
   const view = { trail: asked === null ? Number($("trail").value) : 0, hidden: $("hidden").checked, labelling: false, prompt: "" };
   const skeleton = { bones: points.bones(videos.scheme.edges), animals: points.animals };
   const tools = { ...measuring.overlay, ...(isLabelling() && labelling.overlay) };
-  stage.show(picture, { ...look, ...view, ...skeleton, ...tools, locked: tracking.active, held: nudge.held });
+  const rival = disputes.show(clip?.session, shown);
+  stage.show(picture, { ...look, ...view, ...skeleton, ...tools, rival, locked: tracking.active, held: nudge.held });
   if (clip && !tracking.active && !starting && !answers.isBusy && !isLabelling()) {
     review.want(work.revision, points);
     spread();

@@ -57,6 +57,12 @@ export function drawPrompt(context, { x, y }, words) {
   text(context, words, x + 16, y + 20);
 }
 
+// Where another program has a label.
+export function drawRival(context, place, words) {
+  circle(context, place, 8, ARC);
+  text(context, words, place.x + 12, place.y + 20);
+}
+
 // A line with a tick at each end, and how long it is.
 export function drawRuler(context, ends, words, place) {
   const [from, to] = ends.map(({ x, y }) => place(x, y));

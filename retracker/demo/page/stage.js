@@ -1,6 +1,6 @@
 // The frame on its canvas: zoom and pan, and clicking and dragging points.
 
-import { drawAngle, drawArms, drawAxes, drawPoints, drawPrompt, drawRuler } from "./marks.js";
+import { drawAngle, drawArms, drawAxes, drawPoints, drawPrompt, drawRival, drawRuler } from "./marks.js";
 
 const MARGIN = 12; // px around the frame that fits
 const REACH = 12; // px: a click this close to a point means that point
@@ -260,7 +260,7 @@ export class Stage {
     context.beginPath();
     context.rect(corner.x - MARGIN, corner.y - MARGIN, w + 2 * MARGIN, h + 2 * MARGIN);
     context.clip();
-    const { ends, axes, angles, picked, tilt, t } = this.look;
+    const { ends, axes, angles, picked, tilt, rival, t } = this.look;
     const placed = (points) => points.map((point) => this.toCanvas({ x: point.x[t], y: point.y[t] }));
     this.look.drawZones?.(context, (x, y) => this.toCanvas({ x, y }), this.pointer);
     if (axes) drawAxes(context, this.toCanvas({ x: axes.origin[0], y: axes.origin[1] }), axes, w + h);
@@ -274,6 +274,7 @@ export class Stage {
       dragged: this.dragged ? { id: this.press.point.id, ...this.dragged } : this.look.held,
       room: Math.min(this.room.width, corner.x + w + MARGIN),
     });
+    if (rival) drawRival(context, this.toCanvas(rival), rival.words);
     context.restore();
     if (this.look.prompt && this.at && !this.press) drawPrompt(context, this.at, this.look.prompt);
     canvas.dataset.frame = this.look.t;

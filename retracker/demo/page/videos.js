@@ -21,6 +21,7 @@ export class Videos {
     this.list = [];
     this.scheme = { parts: [], animals: [], landmarks: [], edges: [], points: [] };
     this.autosave = null;
+    this.dispute = null; // the next label that another program has changed, too
     this.sent = this.taken = 0; // count requests: an earlier one's answer is out of date
     this.isStudy = false; // a folder or several videos
     this.secondsLeft = null;
@@ -43,10 +44,10 @@ export class Videos {
     });
     if (mine < this.taken) return;
     this.taken = mine;
-    const { videos: list, scheme, autosave, is_study: isStudy, seconds_left: secondsLeft } = reply;
+    const { videos: list, scheme, autosave, dispute, is_study: isStudy, seconds_left: secondsLeft } = reply;
     const isGone = session && session === this.session && !list.some((video) => video.session === session);
     warn(isGone ? CLOSED : autosave?.error);
-    const state = { list, scheme, autosave, isStudy, secondsLeft };
+    const state = { list, scheme, autosave, dispute, isStudy, secondsLeft };
     if (Object.entries(state).every(([key, value]) => JSON.stringify(value) === JSON.stringify(this[key]))) return;
     Object.assign(this, state);
     this.on.render();

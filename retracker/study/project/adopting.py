@@ -3,6 +3,7 @@
 Labels, marks and answered intervals hold for any tracks. Exchanges belong to the detector that needs them.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -205,8 +206,9 @@ def present_names(
     """Name the points of a result or a detector as they are called at present."""
     names, roles = point_names(names), list(roles)
     present = scheme.points
+    uses = Counter(renamed.get(role, role) for role in roles)  # a name may have passed to another point
     for n, role in enumerate(roles):
-        if renamed.get(role) in present:
+        if renamed.get(role) in present and uses[renamed[role]] == 1:
             roles[n] = renamed[role]
             names[n] = present[roles[n]]
     return names, roles

@@ -99,7 +99,8 @@ def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:
             if (point.name, point.individual, point.part) != (names[role], *role)
         }
         removed = frozenset(new_names.get(name, name) for name in work.removed)
-        return replace(work, points=work.points | changed, removed=removed)
+        imported = work.imported and work.imported.renamed(successors)
+        return replace(work, points=work.points | changed, removed=removed, imported=imported)
 
     session.rewrite(renamed)
 

@@ -8,6 +8,7 @@ from operator import index
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
 from retracker.study.project.detector import Exchange
+from retracker.study.project.imported import Imported
 from retracker.study.project.measuring import Measuring
 from retracker.study.project.points import checked_name
 from retracker.study.setup.links import SetupLink
@@ -91,6 +92,7 @@ class VideoRecord:
     exchanges: tuple[Exchange, ...] = ()
     removed: frozenset[str] = frozenset()  # the names of points
     suggested: frozenset[int] = frozenset()  # frames to label
+    imported: Imported | None = Imported()  # None: an earlier release has not noted it
     result: str = ""  # identifies the detector's result that was reviewed
     detected: float = 0.0  # the share of the chosen frames that it covers
 
@@ -107,6 +109,7 @@ class VideoRecord:
             exchanges=tuple(Exchange(index(t), dict(partners)) for t, partners in about.get("exchanges", ())),
             removed=frozenset(map(checked_name, about.get("removed", ()))),
             suggested=frozenset(map(index, about.get("suggested", ()))),
+            imported=None if about.get("imported") is None else Imported.from_json(about["imported"]),
             result=str(about.get("result", "")),
             detected=float(about.get("detected", 0)),
         )
@@ -121,6 +124,7 @@ class VideoRecord:
             "exchanges": self._exchange_rows,
             "removed": sorted(self.removed),
             "suggested": sorted(self.suggested),
+            "imported": self.imported and self.imported.to_json(),
             "result": self.result,
             "detected": self.detected,
         }

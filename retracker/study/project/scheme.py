@@ -1,8 +1,9 @@
 """What is labelled in all videos: the parts, the animals, the landmarks, and the skeleton."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import count
 from typing import Any
 from unicodedata import normalize
 
@@ -10,7 +11,7 @@ from retracker.media.labels.formats.project import named_roles
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, listed
 from retracker.study.errors import UserError
-from retracker.study.project.points import checked_name
+from retracker.study.project.points import MAX_NAME, checked_name
 
 MAX_POINTS = 2000
 
@@ -75,14 +76,39 @@ class Scheme:
     def renamed_parts(self, later: Scheme) -> dict[str, str]:
         return _renamed(self.parts, later.parts) | _renamed(self.landmarks, later.landmarks)
 
+    def making_way(
+        self, later: Scheme, used: Collection[Role], taken: Collection[str]
+    ) -> tuple[Scheme, Scheme]:
+        """Make two schemes between which removed points give up the names that ``used`` ones are to get.
+
+        They become "ear_earlier1", or the next such name that is not ``taken``.
+        """
+        animals, parts = {animal for animal, _ in used} - {""}, {part for _, part in used}
+        spare = MAX_NAME - max(map(len, later.points.values()), default=0)
+        holding: dict[str, Any] = {}
+        freed: dict[str, Any] = {}
+        for field, wanted in (("animals", animals), ("parts", parts), ("landmarks", parts)):
+            own = getattr(self, field)
+            renamed = _renamed(own, getattr(later, field))
+            names = [name for former, name in renamed.items() if former in wanted]
+            names = [name for name in names if field == "animals" or name not in self.parts + self.landmarks]
+            holding[field] = (*own, *names)
+            freed[field] = (*own, *(_earlier(name, taken, len(name) + spare) for name in names))
+        return replace(self, **holding), replace(self, **freed)
+
     def _check(self) -> None:
         if NO_ANIMAL in self.animals:
             raise UserError(f"no animal can be called {NO_ANIMAL}, which DeepLabCut keeps for landmarks")
         if max(1, len(self.animals)) * len(self.parts) + len(self.landmarks) > MAX_POINTS:
             raise UserError(f"at most {MAX_POINTS} points can be labelled")
         for names in (self.animals, self.parts + self.landmarks, map(checked_name, self.points.values())):
-            if twice := [name for name, count in Counter(names).items() if count > 1]:
+            if twice := [name for name, uses in Counter(names).items() if uses > 1]:
                 raise UserError(f"each name is needed only once: {listed(twice)}")
+
+
+def _earlier(name: str, taken: Collection[str], max_length: int) -> str:
+    names = (f"{name}_earlier{number}"[-max_length:] for number in count(1))
+    return next(one for one in names if one not in taken)
 
 
 def _names(given: object) -> tuple[str, ...]:

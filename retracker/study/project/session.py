@@ -19,6 +19,7 @@ from retracker.media.video import iterate_timed
 from retracker.study.errors import Conflict, NotFound, UserError
 from retracker.study.project.clips import FrameCache, ListedVideo, SessionClip, open_clip
 from retracker.study.project.detector import Exchange
+from retracker.study.project.imported import Imported
 from retracker.study.project.job import Job
 from retracker.study.project.measuring import Measuring
 from retracker.study.project.point_names import individuals_and_parts, meaning_of, numbered_within_frames
@@ -47,6 +48,7 @@ class Work:
     measuring: Measuring = Measuring()
     exchanges: tuple[Exchange, ...] = ()  # of detected animals, in the order in which they were made
     removed: frozenset[str] = frozenset()  # the names (NFC) of points that have had no tracks since
+    imported: Imported | None = Imported()  # None: it is not known
 
     @property
     def span(self) -> range:
@@ -124,8 +126,17 @@ class Session:
     @property
     def link(self) -> SetupLink:
         """Its link to a setup, which is known without loading it."""
+        return self._outline.link
+
+    @property
+    def imported(self) -> Imported | None:
+        """What it has taken from another program, which is known without loading it."""
+        return self._outline.imported
+
+    @property
+    def _outline(self) -> Work | VideoRecord:
         with self.lock:
-            return (self._work or self.stored or Work(points={}, num_frames=0)).link
+            return self._work or self.stored or Work(points={}, num_frames=0)
 
     @property
     def setup(self) -> Setup:

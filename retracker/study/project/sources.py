@@ -37,6 +37,7 @@ class Source(NamedTuple):
     remarks: list[str]
     description: str = ""  # of a video's labels about which there is nothing more to say
     images: Sequence[Label] = ()  # the labels of images whose video is absent
+    program: str = ""
 
 
 def scheme_of(config: deeplabcut.Configuration) -> Scheme:
@@ -74,7 +75,9 @@ def contents_of(source: Path) -> Source:
     placed: dict[Path | None, list[Label]] = {found[stored]: [] for stored in labelled}
     for label in placed_labels(labels):
         placed[found[label.video]].append(label)
-    return Source(videos, placed, scheme, animal_at, remarks, description, images)
+    return Source(
+        videos, placed, scheme, animal_at, remarks, description, images, file.program if file else ""
+    )
 
 
 def _found_videos(

@@ -187,7 +187,9 @@ def rename_points(session: Session, before: Scheme, after: Scheme) -> None:
                 cast(PointEntry, former | {key: entry[key] for key in NAMES if key in entry})
                 for former, entry in zip(session.stored.points, renamed.points, strict=True)
             ]
-            session.stored = replace(session.stored, points=points, removed=renamed.removed)
+            session.stored = replace(
+                session.stored, points=points, removed=renamed.removed, imported=renamed.imported
+            )
 
 
 def share_detected(work: Work) -> float:

@@ -49,6 +49,7 @@ def record_of_work(session: Session) -> VideoRecord:
         points=list(map(_entry, work.points.values())),
         exchanges=work.exchanges,
         removed=work.removed,
+        imported=work.imported,
         suggested=session.suggested,
     )
 
@@ -76,6 +77,7 @@ def work_of(record: VideoRecord, clip: SessionClip, tracks: Mapping[int, StoredT
         measuring=record.measuring,
         exchanges=record.exchanges,
         removed=record.removed,
+        imported=record.imported,
     )
 
 
