@@ -36,6 +36,7 @@ from retracker.data.availability import (
     sources_of,
     unusable_sources,
 )
+from retracker.earlier_keys import migrated_run
 from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.options import OneLineParser
 from retracker.overrides import (
@@ -49,7 +50,6 @@ from retracker.overrides import (
     unbuilt_sections,
     unknown_keys,
 )
-from retracker.targets import with_current_targets
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
 CONFIGS_GROUP = "retracker.configs"  # entry points: folders of yaml files in other packages
@@ -292,12 +292,12 @@ def to_dict(cfg: DictConfig) -> dict:
 
 
 def upgraded(cfg: DictConfig) -> DictConfig:
-    """A whole configuration, which an earlier release may have saved, with the present paths of classes."""
-    stated = OmegaConf.to_container(cfg)
-    current = with_current_targets(stated)
+    """A whole configuration, which an earlier release may have saved, in its present form."""
+    stated: Any = OmegaConf.to_container(cfg)
+    current = migrated_run(stated)
     if current == stated:
         return cfg
-    copy = OmegaConf.create(dict(current))
+    copy = OmegaConf.create(current)
     OmegaConf.set_struct(copy, OmegaConf.is_struct(cfg))
     return copy
 

@@ -133,7 +133,7 @@ def build_parts(cfg: DictConfig) -> dict[str, Part]:
 
 
 def build_selection(cfg: DictConfig) -> Selection | None:
-    """None for the saved configurations of 0.4.0, and after ``~selection``, whatever an experiment sets."""
+    """None after ``~selection``, whatever an experiment sets."""
     section = cfg.get("selection") or {}
     return instantiate(section, _convert_="all") if "_target_" in section else None
 

@@ -177,7 +177,7 @@ def describe_run(cfg: DictConfig, data: StreamModule, trainer: pl.Trainer, *, is
 
 def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
     """``global_batch``, or what comes nearest to ``target_batch``; None: the trainer's settings decide."""
-    target = cfg.get("target_batch")
+    target = cfg.target_batch
     if cfg.global_batch is not None or target is None or cfg.trainer.accumulate_grad_batches != 1:
         return cfg.global_batch
     at_once = cfg.data.batch_size * num_processes
@@ -185,8 +185,7 @@ def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
 
 
 def will_finish(cfg: DictConfig, net: nn.Module) -> bool:
-    """The saved configurations of 0.3.0 have no key ``finish``."""
-    return cfg.get("finish", default_value=False) and isinstance(net, ReTracker)
+    return cfg.finish and isinstance(net, ReTracker)
 
 
 def set_up_process(cfg: DictConfig) -> None:
@@ -271,10 +270,9 @@ def will_replay(cfg: DictConfig, net: nn.Module) -> bool:
 
 
 def freeze_and_cache(net: nn.Module, cfg: DictConfig) -> None:
-    """Apply ``train_only`` and ``cache_tokens``, which the saved configurations of 0.2.0 lack."""
-    if "train_only" in cfg:
-        train_only(net, cfg.train_only)
-    if "cache_tokens" in cfg and cfg.cache_tokens:
+    """Apply ``train_only`` and ``cache_tokens``."""
+    train_only(net, cfg.train_only)
+    if cfg.cache_tokens:
         if will_replay(cfg, net):
             log.info("cache_tokens: a replayed step computes the tokens instead; compile=false caches them")
         else:
@@ -285,7 +283,7 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
     """``cfg.model``, with what the weights that it starts from decide."""
     model = to_dict(cfg.model)
     stored = {}
-    if fresh and cfg.get("ckpt_skip") and (cfg.ckpt is None or not is_tracker(model)):
+    if fresh and cfg.ckpt_skip and (cfg.ckpt is None or not is_tracker(model)):
         raise ValueError("ckpt_skip: names layers of the tracker in ckpt=, and this run starts from none")
     if resume is not None:
         checkpoint: Any = read_torch(Path(resume), mmap=True)
@@ -294,7 +292,7 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
         return config_from(model, str(cfg.ckpt), cfg.ckpt_skip, cfg.pretrained, Path(cfg.paths.cache_dir))
     elif fresh:
         model = with_variant_of_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
-    if not stored and "tracking" in cfg:  # the saved configurations of 0.3.0 have no preset
+    if not stored:
         model = with_preset(model, to_dict(cfg.tracking))
     return config_to_train(model, stored)
 
@@ -410,7 +408,7 @@ def run(arguments: Sequence[str]) -> None:
 
 def start_or_resume(cfg: DictConfig, arguments: Sequence[str]) -> int:
     """Train, or only fit parts, in the folder of this run or of the one it resumes; returns the exit code."""
-    is_parts_alone = not cfg.get("train_network", default_value=True)
+    is_parts_alone = not cfg.train_network
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
     with own_folder(cfg, arguments, earlier_run) as cfg, caching_in(Path(cfg.paths.cache_dir)):
         if is_parts_alone:

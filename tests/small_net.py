@@ -35,7 +35,7 @@ def save_small_net(folder):
 def small_dino_net(every=1):
     """Like ``small_net``, with DINOv2 and motion layers. The fixture ``shallow`` makes it quick."""
     config = to_dict(compose_config("eval", ["model=small", *SMALL_MODEL]).model)
-    config |= {"image_size": 64, "visible_threshold": 0.0, "motion_layers": True, "fast_cpu": False}
+    config |= {"image_size": 64, "visible_threshold": 0.0, "fast_cpu": False}
     config["tracking"] = {"dino": {"every": every}}
     torch.manual_seed(0)
     net = build_net(config).eval()

@@ -17,7 +17,7 @@ FILES = sorted(PACKAGE.rglob("*.py"))
 # From the bottom up: a module imports from its own box and from those below it, never from those above.
 BOXES = {
     "basics": "types ranges defaults devices graphs host heartbeat memory progress options sample targets "
-    "geometry",
+    "earlier_keys geometry",
     "files": "media",
     "results": "results visualize",
     "network": "models stages",

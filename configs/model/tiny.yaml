@@ -7,8 +7,6 @@ defaults:
 
 _target_: retracker.stages.tracker.ReTracker
 image_size: 256
-follow_patches: true # patches that refine positions follow zoom and rotation
-motion_layers: true # hidden points move with the surface they lie on
 most_enlarged: null # maximum upscaling of small videos in tracking; null: no limit
 visible_threshold: 0.2 # of new trainings; released weights hold their own
 match_threshold: 0.2 # minimum probability of a match between two images

@@ -9,8 +9,14 @@ from retracker.checkpoint.settings import with_settings
 from retracker.targets import current_target
 
 # Keys that change neither a net's layers nor what it learns.
-INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8", "fast_cpu", "most_enlarged", "match_threshold"}
-INFERENCE_ONLY |= {"match_confidence", "tracking", *UNCALIBRATED}
+INFERENCE_ONLY = {
+    "fast_cpu",
+    "most_enlarged",
+    "match_threshold",
+    "match_confidence",
+    "tracking",
+    *UNCALIBRATED,
+}
 IN_TRAINING = "tracking.redetection."  # the one stage of tracking that is part of the network
 
 

@@ -6,6 +6,8 @@ configuration's other values. ``model=tiny_packaged`` states every switch, and g
 
 from collections.abc import Mapping
 
+from retracker.checkpoint.building import is_tracker
+from retracker.earlier_keys import EARLIER_SWITCHES, with_switches
 from retracker.targets import current_target, with_current_targets
 
 # Switches that files of format versions 2 to 5 added, by the part that has them.
@@ -27,16 +29,15 @@ WITH_STANDARDISE = (
 DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
 
 
-def with_current_names(config: Mapping) -> dict:
-    """A configuration with today's paths of its classes, and ``fast_cpu`` for version 4's ``int8``."""
-    current: dict = with_current_targets(config)
-    if "int8" in current:
-        current["fast_cpu"] = current.pop("int8") or current.get("fast_cpu", False)
-    return current
+def migrated_weights(config: Mapping) -> dict:
+    """The configuration in a file of weights, with today's keys. A switch that it lacks was off."""
+    if not is_tracker(config):
+        return dict(config)
+    return with_switches(config, {key: bool(config.get(key)) for key in EARLIER_SWITCHES})
 
 
 def states_every_switch(config: Mapping) -> bool:
-    """Whether a configuration leaves nothing to guess. Older command lines cannot state ``fast_cpu``."""
+    """Whether a configuration leaves nothing to guess."""
     return "fast_cpu" in config and all(layer in config.get(part, {}) for part, layer in OPTIONAL_LAYERS)
 
 
@@ -44,8 +45,8 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
     """A configuration with the optional layers of a ``stored`` one, unless it mentions them itself."""
     if states_every_switch(config):
         return dict(config)
-    config = with_current_names(config)
-    backend = {"fast_cpu": True} if with_current_names(stored).get("fast_cpu") else {}
+    config = dict(with_current_targets(config))
+    backend = {"fast_cpu": True} if stored.get("fast_cpu") else {}
     for part, layer in OPTIONAL_LAYERS:
         stated_part = config.get(part, {})
         stored_part = stored.get(part, {})

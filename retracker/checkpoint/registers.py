@@ -6,6 +6,7 @@ from pathlib import Path
 from torch import nn
 
 from retracker.checkpoint.building import build_backbone, is_tracker
+from retracker.checkpoint.migrations import migrated_weights
 from retracker.checkpoint.pretrained import converted, digest_of, external_parts, find_weights, read_state
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.backbones.dino_layouts import (
@@ -35,6 +36,7 @@ def as_trained(config: Mapping, header: Mapping) -> dict:
 
     Before version 7, DINOv2 without registers ran with timm's positions.
     """
+    config = migrated_weights(config)
     name = _dinov2_name(config)
     if name is None or has_registers(name) or int(header.get("format_version", 1)) >= 7:
         return dict(config)

@@ -4,40 +4,39 @@ from collections.abc import Mapping
 
 from retracker.checkpoint.building import UNCALIBRATED, fitted, is_tracker
 from retracker.checkpoint.migrations import (
-    with_current_names,
     with_feature_scale_of,
     with_layers_of,
     with_pyramid_of,
 )
 from retracker.checkpoint.registers import with_variant_of_stored
 from retracker.stages.config import (
-    SHORTHANDS,
     Overrides,
     TrackingConfig,
-    check_setting,
-    complete_settings,
     flatten,
 )
+from retracker.targets import with_current_targets
+
+THRESHOLD = "visibility.threshold"  # which is the network's ``visible_threshold``
 
 
 def with_settings(config: Mapping, changes: Overrides = None) -> dict:
     """A tracker's configuration as files store it, with some settings changed; others as they are.
 
-    Its section ``tracking`` is complete, so that later defaults cannot change these weights. A setting with a
-    key of its own, such as ``visible_threshold``, is stored under that key alone.
+    Its section ``tracking`` is complete, so that later defaults cannot change these weights. Only the
+    threshold of visibility is stored beside it, as ``visible_threshold``.
 
         save_safetensors(net, with_settings(net.config, {"cuts.enabled": False}), "mine.safetensors")
     """
     if not is_tracker(config):
         return dict(config)
-    config = with_current_names(config)
+    current: dict = with_current_targets(config)
     settings = dict(flatten(config.get("tracking")))
     settings |= flatten(changes.to_dict() if isinstance(changes, TrackingConfig) else changes)
-    for key, name in SHORTHANDS.items():
-        if name in settings:
-            check_setting(name, settings[name])
-            config[key] = settings.pop(name)
-    return config | {"tracking": complete_settings(settings)}
+    complete = TrackingConfig().override(settings).to_stored()
+    threshold = complete["visibility"].pop("threshold")
+    if THRESHOLD in settings:
+        current["visible_threshold"] = threshold
+    return current | {"tracking": complete}
 
 
 def with_preset(model: Mapping, preset: Mapping) -> dict:
@@ -56,8 +55,7 @@ def with_preset_settings(config: Mapping, preset: Mapping, model: Mapping) -> di
     """
     defaults = dict(flatten(TrackingConfig().to_dict()))
     own = {name: x for name, x in flatten(with_settings(config)["tracking"]) if x != defaults[name]}
-    stated = {SHORTHANDS[key]: model[key] for key in ("follow_patches", "motion_layers") if key in model}
-    stated |= flatten(model.get("tracking"))
+    stated = dict(flatten(model.get("tracking")))
     return with_settings(config, dict(flatten(preset["settings"])) | own | stated)
 
 

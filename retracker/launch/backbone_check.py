@@ -39,7 +39,7 @@ NUM_REPEATS = 4  # of a measurement of offsets that seem wrong
 def check_own_backbone(cfg: DictConfig) -> None:
     """Raise ValueError, with what to change, if a run's backbone would not train or track rightly."""
     model = to_dict(cfg.model)
-    if is_tracker(model) and not is_stock(model["backbone"]) and cfg.get("check_backbone") is not False:
+    if is_tracker(model) and not is_stock(model["backbone"]) and cfg.check_backbone:
         precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator, cfg.trainer.devices)
         pretrained = cfg.pretrained != "none" or cfg.ckpt is not None
         _check_once(json.dumps(model["backbone"]), mixed="bf16" in str(precision), pretrained=pretrained)

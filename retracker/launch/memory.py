@@ -112,7 +112,7 @@ def describe_launch(launch: Launch) -> str:
 
 def gpu_memory_gib(cfg: DictConfig) -> float | None:
     """``gpu_memory_gb``, or else the memory of this machine's smallest GPU; None if it trains on none."""
-    stated = cfg.get("gpu_memory_gb")
+    stated = cfg.gpu_memory_gb
     if stated is not None:
         if not isinstance(stated, int | float) or not stated > 0:
             raise ValueError(f"gpu_memory_gb: expected a number above 0, such as 40, or null, got {stated!r}")

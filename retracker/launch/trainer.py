@@ -32,7 +32,7 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
         warnings.filterwarnings("ignore", "GPU available but not used")
         trainer = instantiate(cfg.trainer, _convert_="all", **own)
     trainer = with_own_loops(trainer)
-    check_attention(cfg.get("attention", attention.AUTO), trainer)
+    check_attention(cfg.attention, trainer)
     if isinstance(trainer.strategy, DDPStrategy):
         # Buffers never differ: batch statistics are frozen.
         trainer.strategy._ddp_kwargs |= {"forward_sync_buffers": False, "gradient_as_bucket_view": True}

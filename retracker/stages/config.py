@@ -100,24 +100,6 @@ SETTINGS = {
     for stage in fields(TrackingConfig)
     for setting in fields(getattr(TrackingConfig, stage.name))
 }
-# Keys of a network's configuration that stand for settings. Its section ``tracking`` goes before them.
-SHORTHANDS = {
-    "visible_threshold": "visibility.threshold",
-    "follow_patches": "patches.follow",
-    "motion_layers": "motion.enabled",
-}
-
-
-def complete_settings(given: Mapping[str, Any] | None) -> dict[str, dict[str, Any]]:
-    """The section ``tracking`` to store with weights: every setting, so that new defaults cannot change them.
-
-    Those that have a shorthand are left to it, unless they are ``given``.
-    """
-    stored = TrackingConfig().override(given).to_stored()
-    for name in set(SHORTHANDS.values()) - dict(flatten(given)).keys():
-        stage, setting = name.split(".")
-        del stored[stage][setting]
-    return stored
 
 
 def flatten(values: Mapping[str, Any] | None, prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -50,10 +50,7 @@ class ReTracker(Network):
         confidence_shift: float | int = 0.0,
         match_threshold: float = 0.2,
         most_enlarged: float | int | None = None,
-        follow_patches: bool = False,  # what older checkpoints, which lack the key, have
-        motion_layers: bool = False,
         verifier: Verifier | None = None,
-        int8: bool = False,  # what files of format versions 4 and 5 call fast_cpu
         fast_cpu: bool = False,
         tracking: Mapping[str, Any] | None = None,  # settings of ``config.py``, by stage
         steerer: Steerer | None = None,
@@ -72,12 +69,11 @@ class ReTracker(Network):
         self.gate = gate
         self.image_size = image_size
         self.most_enlarged = most_enlarged
-        self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``
+        self.fast_cpu = fast_cpu  # on x86 CPUs, track with the backend of ``retracker/cpu/``
         # It may be lower than the visible threshold: matches are verified in both directions and by geometry.
         self.match_threshold = match_threshold
         self.match_confidence = match_confidence  # that a match needs, too, unless it is checked both ways
-        switches = {"patches.follow": bool(follow_patches), "motion.enabled": bool(motion_layers)}
-        self.tracking = self.tracking.override(switches).override(tracking)
+        self.tracking = self.tracking.override(tracking)
         check_sizes(self)
 
     @property

@@ -19,10 +19,10 @@ from omegaconf import DictConfig, OmegaConf
 from retracker.checkpoint.files import newest_valid, steps_of
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.configuration import quoted, to_dict
+from retracker.earlier_keys import migrated_run
 from retracker.launch.folders import is_claimed
 from retracker.media.files import entries, exists, write_text
 from retracker.overrides import is_within
-from retracker.targets import with_current_targets
 from retracker.training.resume import read_errors_explained
 from retracker.training.run_record import changes
 from retracker.training.summary import lacks_tracker, read_record
@@ -196,7 +196,7 @@ def read_config(folder: Path) -> Mapping | None:
         config = OmegaConf.to_container(OmegaConf.load(folder / CONFIG))
     except yaml.YAMLError, UnicodeError:
         return None
-    return with_current_targets(config) if isinstance(config, Mapping) and config else None
+    return migrated_run(config) if isinstance(config, Mapping) and config else None
 
 
 def store_config(cfg: DictConfig, folder: Path, *, is_fresh: bool) -> None:

@@ -12,6 +12,7 @@ from retracker.checkpoint import PREFIX, resolve
 from retracker.checkpoint.building import build_outline
 from retracker.checkpoint.files import LAST, is_truncated, steps_of, survey, verify_once
 from retracker.checkpoint.pretrained import check_fit, read_torch
+from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
 from retracker.media.files import entries, exists
@@ -45,7 +46,7 @@ def checkpoint_to_resume(cfg: DictConfig) -> str | None:
         found = newest_intact(directory) if auto else latest_from(resolve(cfg.resume), directory)
         if found is None:
             return None
-        check_resumable(found, to_dict(cfg.model), cfg.get("train_only", []))
+        check_resumable(found, to_dict(cfg.model), cfg.train_only)
     return str(found)
 
 
@@ -110,7 +111,7 @@ def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] =
         raise ValueError(f"{path}: expected the checkpoint of a training, got a {type(checkpoint).__name__}")
     if missing := [key for key in NEEDED if key not in checkpoint]:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
-    net = build_outline(config_to_train(config, checkpoint["net_config"]))
+    net = build_outline(config_to_train(config, as_trained(checkpoint["net_config"], checkpoint)))
     train_only(net, trained_layers)
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}

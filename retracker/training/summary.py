@@ -15,6 +15,7 @@ from jinja2 import Environment, FileSystemLoader, select_autoescape
 from tensorboard.backend.event_processing.event_file_loader import LegacyEventFileLoader
 
 from retracker.configuration import quoted
+from retracker.earlier_keys import migrated_run
 from retracker.targets import with_current_targets
 from retracker.visualize.curves import Chart, chart_svg
 
@@ -265,7 +266,10 @@ def read_record(directory: Path) -> dict | None:
     except OSError, ValueError:
         return None
     is_readable = isinstance(record, dict) and record.get("format") == FORMAT
-    return with_current_targets(record) if is_readable else None
+    if not is_readable:
+        return None
+    current: dict = with_current_targets(record)
+    return current | {"config": migrated_run(record["config"])} if "config" in record else current
 
 
 def read_history(directory: Path) -> dict[str, Curve]:

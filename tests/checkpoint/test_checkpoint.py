@@ -145,7 +145,7 @@ def test_an_older_configuration_is_of_the_same_net_if_what_it_lacks_is_the_defau
     moved = older | {"choice": older["choice"] | {"_target_": "retracker.models.choice.Choice"}}
     assert same_net(older, older) and same_net(by_default, older) and same_net(older, moved)
     assert not same_net(chosen, older) and not same_net(older, chosen)
-    assert same_net(kept, {key: x for key, x in kept.items() if key != "follow_patches"})  # not for training
+    assert same_net(kept, {key: x for key, x in kept.items() if key != "most_enlarged"})  # not for training
     assert not same_net(older | {"image_size": 7}, older) and not same_net(older, {})
 
 

@@ -7,11 +7,19 @@ import torch
 from safetensors import safe_open
 from safetensors.torch import save_file
 
-from retracker.checkpoint import FORMAT_VERSION, build_net, load, read_weights, same_net, save_safetensors
+from retracker.checkpoint import (
+    FORMAT_VERSION,
+    build_net,
+    load,
+    packaged,
+    read_weights,
+    same_net,
+    save_safetensors,
+)
 from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.settings import config_to_train, with_settings
 from retracker.configuration import compose_config, to_dict
-from retracker.stages.config import SETTINGS, SHORTHANDS, TrackingConfig, flatten
+from retracker.stages.config import SETTINGS, TrackingConfig, flatten
 
 PACKAGED_BY_VERSION = {1: "tiny-v1", 2: "tiny-v2", 3: "tiny-v3", 4: "tiny-fast", 5: "tiny-v4"}
 
@@ -29,7 +37,7 @@ def test_a_file_states_every_setting_exactly_once(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     config, _ = read_weights(tmp_path / "net.safetensors")
     names = [name for name, _ in flatten(config["tracking"])]
-    names += [name for key, name in SHORTHANDS.items() if key in config]
+    names += ["visibility.threshold"] * ("visible_threshold" in config)
     assert sorted(names) == sorted(name for name in SETTINGS if not name.startswith(("dino.", "returns.")))
 
 
@@ -39,7 +47,7 @@ def test_changed_settings_come_back(tiny, tmp_path):
     assert load(tmp_path / "net.safetensors").tracking == tiny.tracking.override(changes)
 
 
-def test_a_stored_setting_cannot_hide_a_later_change_of_its_shorthand(tiny):
+def test_a_stored_setting_cannot_hide_a_later_change_of_the_threshold(tiny):
     stored = with_settings(tiny.config, {"visibility.threshold": 0.3})
     assert with_settings(stored | {"visible_threshold": 0.5})["visible_threshold"] == 0.5
 
@@ -47,14 +55,21 @@ def test_a_stored_setting_cannot_hide_a_later_change_of_its_shorthand(tiny):
 @pytest.mark.parametrize("name", PACKAGED_BY_VERSION.values())
 @pytest.mark.parametrize("suffix", [".safetensors", ".ckpt"])
 def test_files_of_versions_1_to_5_open_with_the_default_settings(name, suffix, tmp_path):
-    config, tensors = read_weights(name)
+    _, tensors = read_weights(name)
+    with safe_open(packaged()[name], framework="pt") as file:
+        config = json.loads(file.metadata()["config"])
     assert "tracking" not in config
     source = name
     if suffix == ".ckpt":
         source = tmp_path / "old.ckpt"
         torch.save({"net_config": config, "state_dict": {f"net.{k}": x for k, x in tensors.items()}}, source)
-    stated = {setting: config[key] for key, setting in SHORTHANDS.items() if key in config}
-    assert load(source).tracking == TrackingConfig().override(stated)
+    stated = {
+        "visibility.threshold": config["visible_threshold"],
+        "patches.follow": config.get("follow_patches", False),
+        "motion.enabled": config.get("motion_layers", False),
+    }
+    net = load(source)
+    assert net.tracking == TrackingConfig().override(stated) and net.fast_cpu == config.get("int8", False)
 
 
 def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
@@ -72,7 +87,7 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     [
         ({"tracking": {"cuts": {"enabled": False}}}, True),
         ({"visible_threshold": 0.5, "confidence_shift": 1.0}, True),
-        ({"int8": False, "motion_layers": False}, True),
+        ({"fast_cpu": False}, True),
         ({"tracking": {"redetection": {"enabled": False}}}, False),  # it runs in training
         ({"detach_after": 4}, False),
     ],

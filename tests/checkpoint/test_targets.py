@@ -11,10 +11,12 @@ import retracker
 from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.checkpoint import build_net, same_net
-from retracker.configuration import compose_config, config_dir, upgraded
+from retracker.configuration import compose_config, config_dir, to_dict, upgraded
+from retracker.earlier_keys import LATER_KEYS
 from retracker.finishing import fingerprint
 from retracker.stages.tracker import ReTracker
 from retracker.targets import MOVED_TARGETS, current_target, with_current_targets
+from retracker.train import build_module, will_finish
 
 OLD, NEW = "retracker.data.crop.Crop", "retracker.data.augment.Crop"
 
@@ -63,6 +65,17 @@ def test_a_saved_configuration_keeps_its_interpolations():
     cfg = upgraded(OmegaConf.create({"size": 1, "crop": {"_target_": OLD, "size": "${size}"}}))
     cfg.size = 2
     assert cfg.crop == {"_target_": NEW, "size": 2}
+
+
+def test_a_saved_training_gets_the_keys_that_its_release_lacked():
+    saved = to_dict(compose_config("train", ["pretrained=none"]))
+    for key in LATER_KEYS:
+        del saved[key]
+    saved["model"] |= {"follow_patches": False, "motion_layers": True, "int8": True}
+    cfg = upgraded(OmegaConf.create(saved))
+    net = build_module(cfg, fresh=True).net
+    assert (net.tracking.patches.follow, net.tracking.motion.enabled, net.fast_cpu) == (False, True, True)
+    assert not will_finish(cfg, net) and not net.choice.redetect
 
 
 def test_the_recorded_command_of_a_run_composes():

@@ -9,8 +9,9 @@ import pytest
 import retracker
 from retracker import TrackingConfig, load
 from retracker.checkpoint import build_net
+from retracker.checkpoint.settings import with_settings
 from retracker.configuration import compose_config, to_dict
-from retracker.stages.config import SETTINGS, complete_settings
+from retracker.stages.config import SETTINGS
 from retracker.tracking.online import warn_once
 
 DEFAULT = TrackingConfig()
@@ -71,8 +72,8 @@ def test_training_takes_settings_without_a_plus():
     assert build_net(to_dict(config.model)).choice.redetection.prior_cells == 5
 
 
-def test_stored_settings_leave_the_shorthands_their_say():
-    config = load("tiny-v1").config | {"tracking": complete_settings(None), "visible_threshold": 0.7}
+def test_stored_settings_leave_the_threshold_of_the_network_its_say():
+    config = with_settings(load("tiny-v1").config) | {"visible_threshold": 0.7}
     assert build_net(config).tracking.visibility.threshold == 0.7
 
 

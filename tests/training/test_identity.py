@@ -58,6 +58,15 @@ def found_by(*words):
     return folder and int(folder.name)
 
 
+def test_a_run_whose_record_has_the_earlier_switches_is_found(leave_runs, tmp_path):
+    leave_runs([], [])
+    for number, follows in enumerate((True, False)):
+        record = json.loads((path := tmp_path / "trial" / str(number) / "run.json").read_text())
+        record["config"]["model"] |= {"follow_patches": follows, "motion_layers": True}
+        path.write_text(json.dumps(record))
+    assert (found_by(), found_by("model.tracking.patches.follow=false")) == (0, 1)
+
+
 @pytest.mark.parametrize(
     "setting",
     ["seed=1", f"{LR}=0.1", "total_steps=9", "data.batch_size=3", "module.loss.weights.position=9", "ckpt=a"],

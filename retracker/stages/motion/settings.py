@@ -22,7 +22,7 @@ class FlowConfig:
 class MotionConfig:
     """Lost points move with the surface they lie on. Needs ``patches.enabled``."""
 
-    enabled: bool = False  # off for weights that do not mention it; ``model.motion_layers`` in yaml
+    enabled: bool = True
     # Confidence below which a point is looked for where its layer has taken it, not where it was last found.
     lost_confidence: Probability = 0.35
     # Confidence above which the tracked position replaces the layer's. It is high, because a point that is

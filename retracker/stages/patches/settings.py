@@ -11,7 +11,7 @@ class PatchConfig:
 
     enabled: bool = True  # ``subpixel=False`` switches it off, too
     # Carry each patch's scale, rotation and motion from frame to frame; else it starts upright in each.
-    follow: bool = False  # off for weights that do not mention it; ``model.follow_patches`` in yaml
+    follow: bool = True
     # Gauss-Newton steps per frame and size. A followed patch starts close to its solution, and needs fewer.
     rounds: Count = 3
     upright_rounds: Count = 6
