@@ -83,7 +83,7 @@ def main(argv: list[str] | None = None) -> int:
         show_table(speed_table(net, arguments))
         return 0
     if arguments.dino_every:
-        show({"DINOv2": speed_of_dino_keyframes(net, arguments)})
+        show({"DINOv2": speed_of_dino_references(net, arguments)})
         return 0
     video, xy = scene(arguments.frames, (arguments.size, arguments.size), arguments.points)
     if arguments.jobs:
@@ -224,7 +224,7 @@ def speed_of_jobs(video: Tensor, xy: Tensor, arguments: argparse.Namespace) -> d
     return {"fps, one job": one, f"fps, {arguments.jobs} jobs": many, "ratio": many / one}
 
 
-def speed_of_dino_keyframes(net: nn.Module, arguments: argparse.Namespace) -> dict[str, float]:
+def speed_of_dino_references(net: nn.Module, arguments: argparse.Namespace) -> dict[str, float]:
     """Median frames per second of two streams that go on through the frames, there and back."""
     if arguments.video is None:
         video, _ = scene(arguments.frames, USUAL[1][0], 0)

@@ -18,7 +18,7 @@ from retracker.demo.spreading import spread_next, waiting_points
 from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
-from retracker.stages.dino.step import between_dino_keyframes
+from retracker.stages.dino.step import between_dino_references
 from retracker.study.errors import Conflict, UserError, naming
 from retracker.study.project.job import Job
 from retracker.study.project.points import NO_ENTRIES, TRACK, TRACK_FIELDS, Segment, entries_of
@@ -110,7 +110,7 @@ class Worker:
         job = session.job
         tracker = OnlineTracker(self._net, self._image_size)
         spanned = frames_spanned(segments)
-        frames = between_dino_keyframes(spanned, session.clip.num_frames, tracker.dino_every)
+        frames = between_dino_references(spanned, session.clip.num_frames, tracker.dino_every)
         return Driver(tracker, Excerpt(SessionVideo(session), frames), lambda: job.stopped), frames
 
     def _steps(

@@ -29,7 +29,7 @@ from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
 from retracker.tracking.jumps import JumpTracker
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import AnyFrame, OnlineTracker
-from retracker.tracking.passes import Passes, from_regular_dino_keyframe, passes_of
+from retracker.tracking.passes import Passes, from_regular_dino_reference, passes_of
 from retracker.tracking.reading import Clip
 from retracker.tracking.way_back import WayBack, keyframe_mask
 from retracker.types import Queries, Tracks
@@ -209,7 +209,7 @@ class Driver:
             if clip.stopped:
                 break
             _check_end(points.keyframes, clip.num_frames)
-            back = from_regular_dino_keyframe(back, clip.num_frames, every)
+            back = from_regular_dino_reference(back, clip.num_frames, every)
             recorded = back[: self._num_recorded]
             frames = clip.read(back[len(recorded) :])
             yield from one_pass(Activity.BACKWARD, back, backward_runs, recorded, frames)

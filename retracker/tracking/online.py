@@ -34,7 +34,7 @@ from retracker.tracking.snapshot import (
     ARGUMENTS,
     SNAPSHOT_VERSION,
     plain,
-    read_dino_keyframe,
+    read_dino_reference,
     read_snapshot,
     snapshot_digest,
     store_group,
@@ -352,7 +352,7 @@ class OnlineTracker:
             "small": self._working_size,
             "previous": plain(self._previous),
             "previous_colours": plain(self._previous_colours),
-            "look": plain(self._carrier.keyframe),
+            "look": plain(self._carrier.reference),
             "next_id": self._next_id,
             "born": plain(self._born),
             "groups": [store_group(group) for group in self._groups],
@@ -367,14 +367,14 @@ class OnlineTracker:
         or was taken with other weights.
         """
         config, groups = read_snapshot(kept, self.model)
-        dino_keyframe = read_dino_keyframe(kept)
+        dino_reference = read_dino_reference(kept)
         for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
         self._chooses_group_size = kept.get("chooses_group_size", self._chooses_group_size) is True
         self.reset()
         self._config = config
         self._dino_every = chosen_dino_every(self.model, config)
-        self._carrier = TokenCarrier(dino_keyframe)
+        self._carrier = TokenCarrier(dino_reference)
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))  # on the host, which computes the flow

@@ -8,7 +8,7 @@ import torch
 
 from retracker.media.sources import FrameSource
 from retracker.memory import check_room, check_room_together, format_bytes, free_memory
-from retracker.stages.dino.step import between_dino_keyframes
+from retracker.stages.dino.step import between_dino_references
 from retracker.tracking.keyframes import FORWARD_LANES, Keyframes
 from retracker.tracking.online import OnlineTracker
 
@@ -142,15 +142,15 @@ def passes_of(
         goes_back = chunk_last > chunk_until
         if goes_back.any():
             back = range(int(chunk_last[goes_back].max()), int(chunk_until[goes_back].min()) - 1, -1)
-            steps += len(from_regular_dino_keyframe(back, num_frames, dino_every))
+            steps += len(from_regular_dino_reference(back, num_frames, dino_every))
     return Passes(chunks=chunks, steps=steps)
 
 
-def from_regular_dino_keyframe(back: range, num_frames: int, dino_every: int) -> range:
-    """The frames of a backward pass, begun so early that DINOv2's keyframes do not depend on its points."""
+def from_regular_dino_reference(back: range, num_frames: int, dino_every: int) -> range:
+    """The frames of a backward pass, begun so early that DINOv2's references do not depend on its points."""
     if not back:
         return back
-    return range(between_dino_keyframes(back[::-1], num_frames, dino_every)[-1], back.stop, -1)
+    return range(between_dino_references(back[::-1], num_frames, dino_every)[-1], back.stop, -1)
 
 
 def _with_estimate(passes: Passes, cost: Cost, num_runs: int, peak_bytes: float) -> Passes:

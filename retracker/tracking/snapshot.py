@@ -21,8 +21,8 @@ from retracker.backends.flow import with_flow
 from retracker.checkpoint import packaged, read_weights
 from retracker.media.resizing import SHORTEST_PX, finest_size
 from retracker.stages.config import SETTINGS, TrackingConfig
-from retracker.stages.dino.state import DinoKeyframe
-from retracker.stages.dino.step import blank_dino_keyframe
+from retracker.stages.dino.state import DinoReference
+from retracker.stages.dino.step import blank_dino_reference
 from retracker.stages.encoding import FrameSizes, pyramid_sizes, tracking_size
 from retracker.stages.patches.state import PatchTracks
 from retracker.stages.selection import SLOT_STEP
@@ -31,7 +31,7 @@ from retracker.stages.tracker import ReTracker
 from retracker.tracking.groups import PointGroup
 from retracker.types import TensorStruct
 
-# 12 lacks returns; 11 also look (DINOv2's keyframe); 10 and 9 also some settings in config;
+# 12 lacks returns; 11 also look (DINOv2's reference); 10 and 9 also some settings in config;
 # 8 also the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
 # 4 also lacks layers, verifier_state and previous; 3 also patch_tracks.
 SNAPSHOT_VERSION = 13
@@ -98,8 +98,8 @@ def read_snapshot(snapshot: Any, model: ReTracker) -> tuple[TrackingConfig, list
     return config, groups
 
 
-def read_dino_keyframe(snapshot: Mapping[str, Any]) -> DinoKeyframe | None:
-    """DINOv2's last keyframe, of a snapshot that ``read_snapshot`` has checked; None if it sees every frame.
+def read_dino_reference(snapshot: Mapping[str, Any]) -> DinoReference | None:
+    """DINOv2's last reference, of a snapshot that ``read_snapshot`` has checked; None if it sees every frame.
 
     The format stores it under the key "look".
     """
@@ -107,7 +107,7 @@ def read_dino_keyframe(snapshot: Mapping[str, Any]) -> DinoKeyframe | None:
         return None
     if snapshot.get("small") is None:
         raise damaged("small", "a height and a width", None)
-    return rebuild(plain(snapshot["look"]), blank_dino_keyframe(tuple(snapshot["small"])), "look")
+    return rebuild(plain(snapshot["look"]), blank_dino_reference(tuple(snapshot["small"])), "look")
 
 
 def check_snapshot(snapshot: object, net: nn.Module) -> None:

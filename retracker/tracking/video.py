@@ -25,7 +25,7 @@ from retracker.results import SparseResult, TrackResult
 from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
-from retracker.stages.dino.step import between_dino_keyframes
+from retracker.stages.dino.step import between_dino_references
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.clips import ClipTracker, StageHook
 from retracker.tracking.cover import Cover
@@ -344,8 +344,8 @@ def correct(
 def _track_within(
     tracker: OnlineTracker, source: FrameSource, keyframes: Keyframes, frames: range, num_frames: int
 ) -> Tracks:
-    """The tracks in some frames, from the user's keyframes among them and DINOv2's of the whole video."""
-    wider = between_dino_keyframes(frames, num_frames, tracker.dino_every)
+    """The tracks in some frames, from the keyframes among them and DINOv2's references in the video."""
+    wider = between_dino_references(frames, num_frames, tracker.dino_every)
     offset = frames.start - wider.start
     inside = keyframes.within(frames)
     inside = replace(inside, frame=inside.frame + offset)

@@ -1,4 +1,4 @@
-"""DINOv2 runs only on its keyframes: which frames, where its tokens go, and what stays true of tracks."""
+"""DINOv2 runs only on its references: which frames, where its tokens go, and what stays true of tracks."""
 
 import io
 import logging
@@ -21,7 +21,7 @@ from retracker.media.sources import open_frames
 from retracker.models.backbones.dino import DinoBody
 from retracker.stages.config import TrackingConfig
 from retracker.stages.dino.settings import EVERY_FRAME
-from retracker.stages.dino.step import between_dino_keyframes, carry
+from retracker.stages.dino.step import between_dino_references, carry
 from retracker.tracking import online
 from retracker.tracking.carrying import TokenCarrier
 from retracker.tracking.driver import Driver
@@ -59,14 +59,14 @@ def dino_runs(monkeypatch):
     return runs
 
 
-def dino_keyframes_of(video):
+def dino_references_of(video):
     carrier = TokenCarrier()
-    keyframes = []
+    references = []
     for t, frame in enumerate(video):
         carrier.see(frame, SIZE, FOURTH)
-        if carrier.keyframe.displacement is None:
-            keyframes.append(t)
-    return keyframes
+        if carrier.reference.displacement is None:
+            references.append(t)
+    return references
 
 
 def streamed(tracker, frames):
@@ -83,22 +83,22 @@ def tracked(model, video, queries, **options):
     return retracker.track(model, video, queries, group_size=8, **options).tracks
 
 
-def test_a_pan_has_a_dino_keyframe_in_every_fourth_frame():
-    assert dino_keyframes_of(VIDEO) == [0, 4, 8]
+def test_a_pan_has_a_dino_reference_in_every_fourth_frame():
+    assert dino_references_of(VIDEO) == [0, 4, 8]
 
 
-def test_a_cut_brings_a_dino_keyframe_and_puts_off_no_other():
-    assert dino_keyframes_of([*VIDEO[:6], *pan(data.coffee(), 5)]) == [0, 4, 6, 8]
+def test_a_cut_brings_a_dino_reference_and_puts_off_no_other():
+    assert dino_references_of([*VIDEO[:6], *pan(data.coffee(), 5)]) == [0, 4, 6, 8]
 
 
-def test_a_change_that_the_flow_does_not_explain_brings_a_dino_keyframe():
+def test_a_change_that_the_flow_does_not_explain_brings_a_dino_reference():
     covered = VIDEO[:4].clone()
     covered[2:, :, :, :32] = 255
-    assert dino_keyframes_of(covered)[:2] == [0, 2]
+    assert dino_references_of(covered)[:2] == [0, 2]
 
 
-def test_frames_without_any_flow_are_all_dino_keyframes():
-    assert dino_keyframes_of(torch.zeros(3, 3, *SIZE, dtype=torch.uint8)) == [0, 1, 2]
+def test_frames_without_any_flow_are_all_dino_references():
+    assert dino_references_of(torch.zeros(3, 3, *SIZE, dtype=torch.uint8)) == [0, 1, 2]
 
 
 def test_tokens_move_with_what_they_show():
@@ -107,13 +107,13 @@ def test_tokens_move_with_what_they_show():
         carrier.see(frame, SIZE, FOURTH)
     padded = 80, 96  # the tokens of 16 x 16 pixels reach beyond the frame
     own_positions = tile_centres(padded, 5, 6).permute(2, 0, 1)[None]
-    shift = (carry(carrier.keyframe, own_positions, 16.0) - own_positions)[0, :, 1:3, 1:3]
+    shift = (carry(carrier.reference, own_positions, 16.0) - own_positions)[0, :, 1:3, 1:3]
     expected = torch.tensor([6.0, 3.0])[:, None, None].expand_as(shift)
     torch.testing.assert_close(shift, expected, atol=0.2, rtol=0)  # the flow's own error, in three frames
 
 
 @pytest.mark.parametrize("options", [{}, {"subpixel": False}])
-def test_the_transformer_runs_only_for_its_keyframes(model, dino_runs, options):
+def test_the_transformer_runs_only_for_its_references(model, dino_runs, options):
     streamed(started(model, **options), VIDEO)
     assert len(dino_runs) == 3
 
@@ -129,8 +129,8 @@ def test_a_still_video_has_the_tracks_of_dinov2_on_every_frame(model):
     torch.testing.assert_close(streamed(started(model), still), expected, atol=1e-3, rtol=0)
 
 
-def test_the_tracks_of_this_net_depend_on_the_dino_keyframes(model):
-    """Else the tests below would hold for any keyframes of DINOv2."""
+def test_the_tracks_of_this_net_depend_on_the_dino_references(model):
+    """Else the tests below would hold for any references of DINOv2."""
     expected = streamed(started(model, config=EVERY_FRAME), VIDEO)
     assert not torch.equal(streamed(started(model), VIDEO), expected)
 
@@ -191,8 +191,8 @@ def test_the_frames_that_lead_into_a_backward_pass_are_counted(model):
     ("frames", "every", "expected"),
     [(range(5, 6), 4, range(4, 7)), (range(3, 8), 4, range(11)), (range(5, 6), 1, range(5, 6))],
 )
-def test_an_excerpt_reaches_from_a_dino_keyframe_forward_to_one_backward(frames, every, expected):
-    assert between_dino_keyframes(frames, 11, every) == expected
+def test_an_excerpt_reaches_from_a_dino_reference_forward_to_one_backward(frames, every, expected):
+    assert between_dino_references(frames, 11, every) == expected
 
 
 def test_a_correction_gives_the_track_through_both_keyframes(model):
@@ -228,7 +228,7 @@ def test_a_snapshot_of_version_11_goes_on_with_dinov2_on_every_frame():
     assert torch.equal(streamed(restored, VIDEO[2:5]), streamed(tracker, VIDEO[2:5]))
 
 
-def test_a_snapshot_with_a_dino_keyframe_of_another_size_is_refused(model):
+def test_a_snapshot_with_a_dino_reference_of_another_size_is_refused(model):
     tracker = started(model)
     streamed(tracker, VIDEO[:2])
     snapshot = tracker.snapshot()

@@ -1,4 +1,4 @@
-"""What a stream remembers of DINOv2's last keyframe; pixels are of the working size."""
+"""What a stream remembers of DINOv2's last reference; pixels are of the working size."""
 
 from dataclasses import dataclass
 
@@ -9,7 +9,7 @@ from retracker.types import TensorStruct
 
 
 @dataclass(frozen=True, kw_only=True)
-class DinoKeyframe(TensorStruct):
+class DinoReference(TensorStruct):
     """The frame whose tokens are in use, and the way back to it. It lies on the host, as the flow does."""
 
     image: UInt8[Tensor, "3 h w"]

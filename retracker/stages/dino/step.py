@@ -1,9 +1,7 @@
-"""Which frames are DINOv2's keyframes, and where its tokens move in the others.
+"""On which frames DINOv2 runs, its references, and where its tokens move in the others.
 
-A keyframe here is a frame on which DINOv2 runs. It has nothing to do with those that a user places.
-
-All of it depends on the frames alone, so points stay independent. An extra keyframe does not put off the
-next regular one: whoever starts at a regular keyframe gets the tokens of one who started earlier.
+All of it depends on the frames alone, so points stay independent. An extra reference does not put off the
+next regular one: whoever starts at a regular reference gets the tokens of one who started earlier.
 """
 
 from dataclasses import replace
@@ -18,7 +16,7 @@ from retracker.geometry.coords import read_image, rescale, sample_image, tile_ce
 from retracker.media.resizing import Size
 from retracker.models import ops
 from retracker.stages.dino.settings import DinoConfig
-from retracker.stages.dino.state import DinoKeyframe
+from retracker.stages.dino.state import DinoReference
 from retracker.stages.motion.flow import SIDE, GridFlow, cell_centres
 from retracker.types import FeatureLevel
 
@@ -26,56 +24,56 @@ WINDOW = 9  # pixels a side, over which noise and small errors of the flow avera
 
 
 def advance(
-    keyframe: DinoKeyframe | None,
+    reference: DinoReference | None,
     image: UInt8[Tensor, "3 h w"],
     grey: UInt8[Tensor, "h w"],
     flow: GridFlow | None,
     config: DinoConfig,
-) -> DinoKeyframe:
-    """The keyframe that serves a new frame: the last one while the ``flow`` explains it, else itself."""
-    t = 0 if keyframe is None else keyframe.num_frames
+) -> DinoReference:
+    """The reference that serves a new frame: the last one while the ``flow`` explains it, else itself."""
+    t = 0 if reference is None else reference.num_frames
     blurred = torch.from_numpy(cv2.blur(grey.numpy(), (WINDOW, WINDOW))).float()
-    if keyframe is not None and t % config.every and flow is not None and flow.weight.any():
-        displacement = extended(keyframe.displacement, flow)
-        if changed_share(keyframe.blurred, blurred, displacement, config) <= config.max_changed_share:
-            return replace(keyframe, displacement=displacement, latest=grey, num_frames=t + 1)
-    return DinoKeyframe(image=image, blurred=blurred, latest=grey, num_frames=t + 1)
+    if reference is not None and t % config.every and flow is not None and flow.weight.any():
+        displacement = extended(reference.displacement, flow)
+        if changed_share(reference.blurred, blurred, displacement, config) <= config.max_changed_share:
+            return replace(reference, displacement=displacement, latest=grey, num_frames=t + 1)
+    return DinoReference(image=image, blurred=blurred, latest=grey, num_frames=t + 1)
 
 
 def carry(
-    keyframe: DinoKeyframe, tokens: Float[Tensor, "1 C h w"], stride: float
+    reference: DinoReference, tokens: Float[Tensor, "1 C h w"], stride: float
 ) -> Float[Tensor, "1 C h w"]:
-    """Move the keyframe's tokens, each of ``stride`` pixels a side, into the latest frame."""
-    if keyframe.displacement is None:
+    """Move the reference's tokens, each of ``stride`` pixels a side, into the latest frame."""
+    if reference.displacement is None:
         return tokens
-    size = keyframe.latest.shape[0], keyframe.latest.shape[1]
+    size = reference.latest.shape[0], reference.latest.shape[1]
     rows, columns = tokens.shape[-2:]
     padded_size = round(rows * stride), round(columns * stride)
     centres = tile_centres(padded_size, rows, columns).flatten(0, 1)
-    origins = centres + between_cells(keyframe.displacement, size, centres)
+    origins = centres + between_cells(reference.displacement, size, centres)
     level = FeatureLevel(map=tokens.float(), stride=stride, offset=stride / 2)
     moved = ops.sample_patches(level, origins.to(tokens.device)[None], 0)
     return rearrange(moved, "b (h w) 1 c -> b c h w", h=rows)
 
 
-def between_dino_keyframes(frames: range, num_frames: int, every: int) -> range:
-    """Some of a video's frames, with those from DINOv2's regular keyframe before them to that after them.
+def between_dino_references(frames: range, num_frames: int, every: int) -> range:
+    """Some of a video's frames, with those from DINOv2's regular reference before them to that after them.
 
-    Forward, the keyframes are counted from the video's first frame, and backward from its last. Tracking
+    Forward, the references are counted from the video's first frame, and backward from its last. Tracking
     these frames in either direction gives the tokens of the whole video.
     """
     return range(frames.start - frames.start % every, frames.stop + (num_frames - frames.stop) % every)
 
 
-def blank_dino_keyframe(size: Size) -> DinoKeyframe:
-    """A black keyframe that has been carried: what the state looks like."""
+def blank_dino_reference(size: Size) -> DinoReference:
+    """A black reference that has been carried: what the state looks like."""
     black = torch.zeros(3, *size, dtype=torch.uint8)
-    keyframe = advance(None, black, black[0], None, DinoConfig())
-    return replace(keyframe, displacement=torch.zeros(SIDE**2, 2))
+    reference = advance(None, black, black[0], None, DinoConfig())
+    return replace(reference, displacement=torch.zeros(SIDE**2, 2))
 
 
 def extended(displacement: Float[Tensor, "K 2"] | None, flow: GridFlow) -> Float[Tensor, "K 2"]:
-    """The way back to the keyframe, from one frame later."""
+    """The way back to the reference, from one frame later."""
     if displacement is None:
         return -flow.motion
     return between_cells(displacement, flow.size, flow.start) - flow.motion
@@ -87,7 +85,7 @@ def changed_share(
     displacement: Float[Tensor, "K 2"],
     config: DinoConfig,
 ) -> float:
-    """The share of the flow's cells that differ from what it has brought there since the keyframe."""
+    """The share of the flow's cells that differ from what it has brought there since the reference."""
     height, width = now.shape
     centres = cell_centres(height, width, now.device)
     difference = read_image(now, centres) - read_image(then, centres + displacement)
