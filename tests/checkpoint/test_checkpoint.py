@@ -18,6 +18,7 @@ from retracker.benchmarks.protocol import Tracked
 from retracker.benchmarks.tracking import queries_txy, score_clip
 from retracker.checkpoint import build_net, load, load_booster, same_net, save_safetensors, write_atomically
 from retracker.checkpoint.comparing import differences
+from retracker.checkpoint.settings import with_settings
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.models.descriptor import PRESETS, build_booster
@@ -27,7 +28,7 @@ from retracker.models.descriptor import PRESETS, build_booster
 def lightning(net):
     """What a training run saves: the net under "net.", next to tensors that are not the net's."""
     state = {f"net.{name}": value for name, value in net.state_dict().items()}
-    config = to_dict(compose_config("train", []).model)
+    config = with_settings(to_dict(compose_config("train", []).model))
     return {"state_dict": state | {"loss.weight": torch.ones(1)}, "net_config": config, "global_step": 3}
 
 
