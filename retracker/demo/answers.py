@@ -11,11 +11,15 @@ from retracker.study.errors import Conflict
 from retracker.study.project.clips import SessionClip
 from retracker.study.project.intervals import Interval
 from retracker.study.project.points import Anchor, Kind, Point, Predicted, placed_entry
+from retracker.study.project.questions import up_to_jumps
 from retracker.study.project.session import Session
 
 
 def approve(session: Session, t: int, parts: Iterable[Sequence[int]]) -> None:
-    """Label points where they are in frame ``t``, and settle their stretches: rows (key, first, last)."""
+    """Label points where they are in frame ``t``, and settle their stretches up to the nearest jumps.
+
+    The ``parts`` are rows (key, first, last).
+    """
     approved = {}
     for key, first, last in parts:
         for frame in (t, first, last):
@@ -23,7 +27,8 @@ def approve(session: Session, t: int, parts: Iterable[Sequence[int]]) -> None:
         point = session.point(key)
         if not point.shown["known"][t]:
             raise Conflict(f"point {point.name or key} is not tracked in frame {t}")
-        approved[key] = _approved(point, _position(point, t, session.clip), range(first, last + 1))
+        stretch = up_to_jumps(point, t, range(first, last + 1), session.clip.size)
+        approved[key] = _approved(point, _position(point, t, session.clip), stretch)
     session.edit(points=session.points | approved)
 
 
@@ -50,7 +55,7 @@ def hide(session: Session, t: int, keys: Iterable[int], stretches: Mapping[int, 
 def approve_touch(session: Session, t: int, keys: Iterable[int]) -> None:
     """Say that the animals of these points are not mixed up in their touch around frame ``t``.
 
-    The surest part of each gets a predicted keyframe, which changes no track and is never learnt.
+    The surest part of each gets a predicted anchor, which changes no track and is never learnt.
     """
     session.clip.check_frame(t)
     marked = {}

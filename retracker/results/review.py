@@ -283,13 +283,16 @@ def _apart_px(result: VideoTracks) -> float:
 
 
 def _jumps(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
+    return swerves(result.tracks.numpy(), _apart_px(result))
+
+
+def swerves(xy: Float[np.ndarray, "T ... 2"], apart_px: float) -> Bool[np.ndarray, "T ..."]:
     """Where a point is far from where its last step would take it; fast things may swerve more."""
-    xy = result.tracks.numpy()
     step = np.diff(xy, axis=0, prepend=xy[:1])
     previous = np.concatenate([step[:1], step[:-1]])
     if len(step) > 2:  # the first step has only the next one to go by
         previous[1] = step[2]
-    return _lengths(step - previous) > _apart_px(result) + _lengths(previous)
+    return _lengths(step - previous) > apart_px + _lengths(previous)
 
 
 def _falls(confidence: Float[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:

@@ -85,9 +85,48 @@ def test_parts_of_an_animal_that_are_doubtful_together_are_one_question(opened, 
 
 def test_right_settles_its_stretch_also_in_saved_tracks(opened, result):
     result.visible[7:9, 0] = False
-    result.tracks[30, 0] += 9
     session = opened(result)
     approve(session, 20, asked(session)[0])
+    assert asked(opened(tracks_of(session))) == []
+
+
+@pytest.mark.parametrize(
+    "wrong", [range(20, 21), range(20, 23), range(20, 30), range(1), range(20), range(20, T), range(T - 1, T)]
+)
+def test_a_jump_is_asked_about_until_its_wrong_side_is_shown(opened, result, wrong):
+    result.confidence[:] = 0.85
+    result.tracks[wrong, 0] += 20
+    session = opened(result)
+    while (question := open_questions(session)[0])[0].best_frame not in wrong:
+        approve(session, question[0].best_frame, asked(session)[0])
+        assert not tracks_of(session).is_settled[wrong].any()
+    assert len(session.point(1).anchors) <= 1
+
+
+def test_a_single_wrong_frame_takes_one_answer(opened, result):
+    result.confidence[:] = 0.85
+    result.confidence[21, 0] = 0.7
+    result.tracks[20, 0] += 20
+    session = opened(result)
+    [[part]] = open_questions(session)
+    session.correct(1, part.best_frame, PLACES[0])
+    assert (part.best_frame, asked(session)) == (20, [])
+
+
+def test_right_does_not_reach_across_a_jump(opened, result):
+    result.tracks[30, 0] += 20
+    session = opened(result)
+    approve(session, 20, asked(session)[0])
+    assert asked(session) == [[(1, 30, 34)]]
+
+
+def test_a_true_jump_is_settled_by_an_answer_on_each_side(opened, result):
+    result.confidence[:] = 0.85
+    result.tracks[20:, 0] += 20
+    session = opened(result)
+    for t in (20, 19):
+        assert asked(session) == [[(1, t, t)]]
+        approve(session, t, asked(session)[0])
     assert asked(opened(tracks_of(session))) == []
 
 

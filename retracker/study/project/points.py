@@ -60,7 +60,7 @@ class Predicted(Anchor):
 
 
 class Segment(NamedTuple):
-    """Frames of a point to track, and its anchors in them, which are the keyframes."""
+    """Frames of a point to track, and its anchors in them."""
 
     key: int
     anchors: tuple[Anchor, ...]
