@@ -8,11 +8,13 @@ from pathlib import Path
 
 from retracker import shell
 from retracker.results import read_dense_tracks
-from retracker.results.fitting import TIME, Fit, fit_curve, plotted_indices
+from retracker.results.doubtful_values import settled_fit
+from retracker.results.fitting import TIME, Fit, plotted_indices
 from retracker.results.measuring import Measurement
 from retracker.results.units import (
     Stretch,
     check_quantity,
+    replaced_rate,
 )
 from retracker.shell import say
 from retracker.study.batch import tables
@@ -95,6 +97,8 @@ def _measure_file(args: Namespace) -> None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
     measurement = measured(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps, distances=distances)
     explain_x_axis(args)
+    if rate := replaced_rate(result, args.fps):
+        say(f"--fps replaces the times in {args.tracks}, which are those of {rate:.5g} frames/s")
     if measurement.times is None:
         say(f"{args.tracks} holds no times, so the table has no velocities; --fps adds them")
     points = tables.parse_names(args.plot_points or "")
@@ -133,7 +137,7 @@ def _fits(
             raise ValueError(f"--fit-frames: expected frames such as 10-20, got {args.fit_frames!r}")
         frames = int(stretch[1]), int(stretch[2] or stretch[1])
     return [
-        fit_curve(motion, quantity, args.fit, index, frames, args.against)
+        settled_fit(motion, quantity, args.fit, index, frames, args.against)
         for quantity in quantities
         for index in plotted_indices(motion, quantity, points)
     ]

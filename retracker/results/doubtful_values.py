@@ -2,14 +2,36 @@
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool
+from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.results.fitting import TIME, curves_of
+from retracker.results.fitting import TIME, Fit, curves_of, fit_curve
 from retracker.results.review import doubtful_mask
 from retracker.results.units import OF_GROUPS, QUANTITIES, Motion, point_index
 
 ORDERS = QUANTITIES | {"angular_velocity": 1}  # of the derivatives
+
+
+def settled_fit(
+    motion: Motion, quantity: str, model: str, index: int, frames: tuple[int, int] | None, against: str
+) -> Fit:
+    """As ``fit_curve``, with the doubts of the motion's tracks."""
+    curves_of(motion, quantity, against, index)  # which names a quantity that there is not
+    is_doubtful = doubtful_values(motion, quantity, against)[:, index]
+    return fit_curve(motion, quantity, model, index, frames, against, is_doubtful)
+
+
+def table_columns(motion: Motion) -> dict[str, Float[Tensor, "T N"]]:
+    """The measured columns of a table, and one that is 1 where a row has a doubtful value."""
+    is_timed = motion.times is not None
+    is_doubtful = doubtful_values(motion, "x")
+    for quantity in ("speed", "acceleration") if is_timed else ():
+        is_doubtful |= doubtful_values(motion, quantity)
+    for quantity, row in (("angle", -2), ("angular_velocity", -2), ("distance", 0)):
+        groups = motion.groups(quantity) if is_timed or quantity not in ORDERS else ()
+        for group, own in zip(groups, doubtful_values(motion, quantity).T if groups else (), strict=True):
+            is_doubtful[:, group.points[row]] |= own
+    return motion.columns | {"doubtful": is_doubtful.double()}
 
 
 def doubtful_values(motion: Motion, quantity: str, against: str = TIME) -> Bool[Tensor, "T K"]:

@@ -3,12 +3,12 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from math import floor, log10
+from math import floor, isnan, log10, nan
 from typing import NamedTuple
 from unicodedata import normalize
 
 import torch
-from jaxtyping import Float
+from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.results.units import (
@@ -26,6 +26,7 @@ from retracker.results.units import (
 DEGREES = {"line": 1, "parabola": 2}
 TIME = "t"
 RATES = ("", "velocity", "acceleration")  # what a position's first and second derivative are called
+TOLERANCE = 0.05  # of a number, within which two readings of doubtful tracks agree
 MAX_PLOTTED = 12  # points
 MAX_DIGITS = 6  # of a value; its error may be as small as rounding
 
@@ -47,7 +48,7 @@ class Coefficient(NamedTuple):
 
     Attributes:
         name: Its letter in the formula, or what it means.
-        value: The number, in ``unit``.
+        value: The number, in ``unit``; NaN if it depends on doubtful values.
         error: Its standard error, from the scatter of the values around the curve.
         unit: Such as m/s²; empty for a pure number.
     """
@@ -59,6 +60,8 @@ class Coefficient(NamedTuple):
 
     def __repr__(self) -> str:
         """The error has two significant digits, and the value ends at the same place."""
+        if isnan(self.value):
+            return f"{self.name} is not settled"
         smallest = max(self.error, abs(self.value) * 10 ** (2 - MAX_DIGITS), 1e-12)
         places = max(0, 1 - floor(log10(smallest)))
         return f"{self.name} = {self.value:z.{places}f} ± {self.error:.{places}f} {self.unit}".rstrip()
@@ -83,6 +86,7 @@ class Fit:
         rate: The velocity of a line or the acceleration of a parabola, if a position or an angle was fitted
             against time; else None.
         rms: The root mean square of the residuals, in the unit of the quantity.
+        num_doubtful: How many of the values rest on a doubtful position.
     """
 
     name: str
@@ -97,6 +101,7 @@ class Fit:
     coefficients: tuple[Coefficient, ...]
     rate: Coefficient | None
     rms: float
+    num_doubtful: int = 0
 
     def __call__(self, at: Tensor | float | int) -> Tensor:
         """The fitted quantity at these values of ``against``."""
@@ -108,14 +113,26 @@ class Fit:
     def lines(self) -> list[str]:
         """The fit as lines of text: a heading, and a line for each coefficient."""
         heading = f"{self.name}, frames {self.frames[0]} to {self.frames[1]}: {self.formula}"
-        return [heading, *(repr(number) for number in (*self.coefficients, self.rate) if number)]
+        lines = [heading, *(repr(number) for number in (*self.coefficients, self.rate) if number)]
+        if not self.num_doubtful:
+            return lines
+        remark = f"{self.num_doubtful} of {self.count} values rest on doubtful positions"
+        if any(isnan(number.value) for number in self.coefficients):
+            remark += ", and change the fit: correct these, or mark them as wrong"
+        return [*lines, remark]
 
     def __repr__(self) -> str:
         return "; ".join(self.lines)
 
 
 def fit_curve(
-    motion: Motion, quantity: str, model: str, index: int, frames: tuple[int, int] | None, against: str
+    motion: Motion,
+    quantity: str,
+    model: str,
+    index: int,
+    frames: tuple[int, int] | None,
+    against: str,
+    is_doubtful: Bool[Tensor, " T"],
 ) -> Fit:
     """Fit a quantity of the point or angle with this index; ``Measurement.fit`` describes the rest."""
     if model not in DEGREES:
@@ -136,6 +153,8 @@ def fit_curve(
 
     start = x[0].item() if against == TIME else 0.0
     values, errors, rms = _least_squares(x - start, y, degree)
+    for n in _unsettled(values, x - start, y, is_doubtful[used]):
+        values[n] = errors[n] = nan
     units = [_unit(_divided(curve.powers, across.powers, power)) for power in range(degree, -1, -1)]
     coefficients = tuple(map(Coefficient, "abc", values, errors, units, strict=False))
     rate = None
@@ -159,6 +178,7 @@ def fit_curve(
         coefficients=coefficients,
         rate=rate,
         rms=rms,
+        num_doubtful=int(is_doubtful[used].sum()),
     )
 
 
@@ -226,6 +246,19 @@ def _curve(motion: Motion, quantity: str, index: int) -> Curve:
     if quantity == "angle":
         return Curve(angle.name, angle.degrees, {"°": 1})
     return Curve(angle.name, angle.degrees_per_s, {"°": 1, "s": -1})
+
+
+def _unsettled(
+    values: list[float], x: Float[Tensor, " M"], y: Float[Tensor, " M"], is_doubtful: Bool[Tensor, " M"]
+) -> list[int]:
+    """Find the coefficients that a fit without the doubtful values contradicts, if there is such a fit."""
+    x, y = x[~is_doubtful], y[~is_doubtful]
+    if not is_doubtful.any() or len(x.unique()) <= len(values):
+        return []
+    others, errors, _ = _least_squares(x, y, len(values) - 1)
+    # A coefficient near zero differs by its noise in any two fits.
+    tolerances = [max(TOLERANCE * abs(other), 2 * error) for other, error in zip(others, errors, strict=True)]
+    return [n for n, tolerance in enumerate(tolerances) if abs(values[n] - others[n]) > tolerance]
 
 
 def _least_squares(

@@ -10,7 +10,8 @@ from typing import Any
 from retracker.defaults import usual_defaults
 from retracker.media.track_files import write_tracks_csv
 from retracker.results import units
-from retracker.results.fitting import Fit, fit_curve, subject_index
+from retracker.results.doubtful_values import settled_fit, table_columns
+from retracker.results.fitting import Fit, subject_index
 from retracker.results.rendering import draw_result
 from retracker.results.units import Axes, Motion, PointName, Scale, Stretch
 from retracker.types import VideoTracks
@@ -49,7 +50,7 @@ class Measurement(Motion):
         """Write the tracks and their measured values to a .csv, with a row for each frame and point."""
         if Path(path).suffix.lower() != ".csv":
             raise ValueError(f"{path}: expected a name that ends in .csv")
-        write_tracks_csv(Path(path), self.tracks, self.columns)
+        write_tracks_csv(Path(path), self.tracks, table_columns(self))
 
     @usual_defaults()
     def fit(
@@ -63,6 +64,8 @@ class Measurement(Motion):
     ) -> Fit:
         """Fit a line or a parabola to a quantity by least squares. Frames without a value are left out.
 
+        A coefficient is NaN if leaving out the doubtful values changes it by more than 5 % and its noise.
+
         Args:
             quantity: One of those that ``plot`` shows.
             model: "line" or "parabola".
@@ -74,7 +77,7 @@ class Measurement(Motion):
         Raises:
             ValueError: If the quantity or the point is unknown, or the stretch has too few values.
         """
-        return fit_curve(self, quantity, model, subject_index(self, quantity, point), frames, against)
+        return settled_fit(self, quantity, model, subject_index(self, quantity, point), frames, against)
 
     @usual_defaults()
     def plot(

@@ -25,6 +25,7 @@ from retracker.media.tracked_images import absolute
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
 from retracker.results.angles import AnglePainter
 from retracker.results.colmap import write_colmap
+from retracker.results.doubtful_values import table_columns
 from retracker.results.rendering import Overlay
 from retracker.results.review import write_stretches
 from retracker.results.tracked_frames import (
@@ -104,7 +105,7 @@ def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only 
     elif isinstance(result, SparseTracks):
         write_sparse_csv(path, result) if kind == "csv" else write_sparse_npz(path, result, video)
     elif kind == "csv" and motion is not None:
-        write_tracks_csv(path, result, motion.columns)
+        write_tracks_csv(path, result, table_columns(motion))
     elif kind == "review":
         write_stretches(path, result)
     else:

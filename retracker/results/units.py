@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from math import atan2, cos, degrees, hypot, isfinite, radians, sin
+from math import atan2, cos, degrees, hypot, isclose, isfinite, radians, sin
 from numbers import Integral
 from typing import Any, NamedTuple
 from unicodedata import normalize
@@ -20,6 +20,7 @@ from retracker.types import VideoTracks
 UNITS = ("px", "µm", "mm", "cm", "m", "km", "in", "ft")
 HALF_WINDOW_S = 1 / 30  # half of the default smoothing; over less, noise would dominate a speed
 MIN_SMOOTHING, MAX_SMOOTHING = 3, 301  # frames; a parabola needs three
+SAME_RATE = 0.002  # people call 29.97 frames/s 30
 MAX_LISTED = 12  # names of points, in a message
 # The quantities of a point, in the order of their columns, and the power of seconds in their unit.
 QUANTITIES = {"x": 0, "y": 0, "path": 0, "speed": 1, "vx": 1, "vy": 1, "ax": 2, "ay": 2, "acceleration": 2}
@@ -370,6 +371,16 @@ def with_times(result: VideoTracks, fps: float | int | None) -> VideoTracks:
     if result.fps is not None:  # the rate of the tracked frames, not that of the video
         return replace(result, times=frames.double() / (result.fps * stride))
     return result
+
+
+def replaced_rate(result: VideoTracks, fps: float | int | None) -> float | None:
+    """The video's rate by the tracks' own times, if the stated ``fps`` is another."""
+    own = with_times(result, None).times
+    if fps is None or own is None or not own[-1] > own[0]:
+        return None
+    frames = frame_numbers(result)
+    rate = float((frames[-1] - frames[0]) / (own[-1] - own[0]))
+    return None if isclose(rate, fps, rel_tol=SAME_RATE) else rate
 
 
 def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTracks:

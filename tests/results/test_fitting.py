@@ -152,3 +152,31 @@ def test_a_plot_shows_the_numbers_of_its_fit_and_only_its_point(tmp_path):
     motion.plot(tmp_path / "plot.svg", fits=fit)
     drawn = (tmp_path / "plot.svg").read_text(encoding="utf-8")  # each text is there as a comment
     assert all(words in drawn for words in (*fit.lines, "x (m)", "y (m)")) and "other" not in drawn
+
+
+def doubted_throw(error_px):
+    result = result_of(ball=THROW.clone())
+    result.confidence[:] = 0.95
+    result.confidence[8:11] = 0.4
+    result.tracks[8:11, 0, 1] += error_px
+    return retracker.measure(result, METRES)
+
+
+def test_a_fit_that_doubtful_values_do_not_change_keeps_its_number_and_counts_them():
+    fit = doubted_throw(1).fit()
+    assert fit.rate.value == pytest.approx(-9.8, abs=0.02)
+    assert fit.lines[-1] == f"{fit.num_doubtful} of 20 values rest on doubtful positions"
+
+
+def test_a_fit_that_doubtful_values_change_has_no_number_but_its_cause(tmp_path):
+    motion = doubted_throw(150)
+    fit = motion.fit()
+    assert np.isnan(fit.rate.value) and "acceleration is not settled" in fit.lines
+    assert "change the fit" in fit.lines[-1]
+    motion.plot(tmp_path / "fit.png", fits=[fit])
+
+
+def test_the_table_marks_the_rows_that_rest_on_doubtful_positions(tmp_path):
+    doubted_throw(1).save(tmp_path / "throw.csv")
+    marks = np.genfromtxt(tmp_path / "throw.csv", delimiter=",", names=True)["doubtful"]
+    assert np.flatnonzero(marks).tolist() == list(range(6, 13))  # an acceleration reaches two frames further
