@@ -122,7 +122,7 @@ class Batches:
             "frames": [{"t": t, "answers": answers[t], "suggested": t in session.suggested} for t in frames],
             "num_labelled": len(answers),
             "has_points": done.has_points,
-            "is_detected": bool(result and result.contents.run) or done.detected > 0,
+            "is_detected": bool(result and result.is_detected) or done.detected > 0,
             "state": state,
             **self._workspace.doubts_of(session)._asdict(),
             "condition": "failed" if fault and condition == "done" else condition,

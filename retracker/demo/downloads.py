@@ -28,6 +28,7 @@ from retracker.media.track_formats import (
 from retracker.media.video_writer import FOR_WATCHING, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.angles import AnglePainter
+from retracker.results.doubtful_values import table_columns
 from retracker.results.fitting import TIME
 from retracker.results.measuring import Measurement, measure
 from retracker.results.review import write_stretches
@@ -38,7 +39,7 @@ from retracker.study.project.measuring import Measuring
 from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
 from retracker.study.project.session_results import result_of, tracked_result
-from retracker.study.setup.setups import IN_PIXELS, Setup, in_pixels, stated_in, without
+from retracker.study.setup.setups import IN_PIXELS, Setup, in_pixels, stated_in, with_default_axes, without
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 # Downloads, the most common first.
@@ -98,7 +99,8 @@ def write_download(
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
             measured = measured or bool(stated_in(session.setup)) or work.measuring != Measuring()
-            write_tracks_csv(path, with_gaps, measure_work(result, setup, work).columns if measured else None)
+            columns = table_columns(measure_work(result, setup, work)) if measured else None
+            write_tracks_csv(path, with_gaps, columns)
         elif FORMATS[kind].only_confident:
             write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
         elif kind == "review":
@@ -195,9 +197,11 @@ def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
 def trusted_setup(session: Session) -> Setup:
     """A video in which the setup could not be placed is measured in pixels."""
     setup = session.placed_setup
+    pixel_aspect = float(session.clip.pixel_aspect)
     if is_placed(session):
-        return setup
-    return replace(without(setup, IN_PIXELS), scale=in_pixels(float(session.clip.pixel_aspect)))
+        placement = session.link.placement(session.setup, session.clip.size[0])
+        return with_default_axes(setup, session.setup, placement, pixel_aspect)
+    return replace(without(setup, IN_PIXELS), scale=in_pixels(pixel_aspect))
 
 
 def is_placed(session: Session) -> bool:

@@ -73,7 +73,8 @@ class Publisher:
         result = self._results.of(session.video.path)
         if self._written.get(session) == (session.stored, self._writer().scheme, result):
             return False
-        is_uncounted = result is not None and result.review is not None and result.review.questions is None
+        review = result and result.review
+        is_uncounted = bool(result and review and (review.questions is None or result.is_unjudged))
         return (is_uncounted and session.stored is not None) or self._is_behind(session)
 
     def _is_behind(self, session: Session) -> bool:

@@ -27,7 +27,9 @@ from retracker.study.setup.entries import setup_entries, zone_entries
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.setups import NO_SETUP, Setup, taking
 from retracker.study.table.animal_paths import AnimalPath
-from retracker.study.table.recordings import Recording
+from retracker.study.table.notes import REMEDIES, TRACK_AGAIN
+from retracker.study.table.other_results import SAVE_NPZ
+from retracker.study.table.recordings import STATE_RATE, Recording
 from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
 from retracker.study.table.study_videos import StudyVideo
 from retracker.study.table.table_setups import PlacedSetup, TableSetups
@@ -37,6 +39,13 @@ ARENA_PX = 360  # the longer side of the image below a path
 MAX_TABLES = 16  # whose visits and positions can be downloaded: each tab may show another
 MAX_JUMPS = 100  # of a video, that the page leads to
 OF_THE_ANIMALS = ("body_parts", "body_ends", "darts", "num_animals", "trial")
+# What the table advises users of the command, and what the page says instead.
+ADVICE = {
+    REMEDIES[0]: "press Setup is right or Move setup.",
+    TRACK_AGAIN: "Press Continue beside the list of videos.",
+    STATE_RATE: "enter their rate under Filmed at",
+    SAVE_NPZ: "track its video here",
+}
 
 
 class Known(NamedTuple):
@@ -104,7 +113,7 @@ class SummaryRoutes:
                 table.notes.leave_out(name, cause)
             summary = table.summary(setups)
         except (ValueError, OSError) as error:  # the answer has begun, so it is too late for a status
-            yield {"error": str(error)}
+            yield {"error": _for_page(str(error))}
             return
         key = token_urlsafe(12)
         self._latest = dict([*self._latest.items(), (key, summary)][-MAX_TABLES:])
@@ -115,8 +124,8 @@ class SummaryRoutes:
                 for row in summary.rows
             ],
             "sessions": sessions,
-            "notes": summary.notes + remarks,
-            "doubts": {note: doubt for doubt, note in table.notes.on_doubts().items()},
+            "notes": [*map(_for_page, summary.notes), *remarks],
+            "doubts": {_for_page(note): doubt for doubt, note in table.notes.on_doubts().items()},
             "csv": summary.text,
             "positions": f"api/workspace/summary/{key}/positions",
             "visits": f"api/workspace/summary/{key}/visits",
@@ -174,6 +183,12 @@ class SummaryRoutes:
         image = cv2.resize(image, None, fx=factor, fy=factor, interpolation=cv2.INTER_AREA)
         cached = {"cache-control": "private, max-age=3600, immutable"}
         return Response(cv2.imencode(".jpg", image)[1].tobytes(), headers=cached, media_type="image/jpeg")
+
+
+def _for_page(note: str) -> str:
+    for advice, in_page in ADVICE.items():
+        note = note.replace(advice, in_page)
+    return note
 
 
 def _without_link(video: StudyVideo) -> StudyVideo:

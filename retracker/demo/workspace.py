@@ -217,6 +217,7 @@ class Workspace:
             failure = self.publisher.failure_of(one)
             name, path = one.video.name, one.video.path
             video = StudyVideo.of(name, path, one.stored, self.work_done(one), self.results, failure)
+            video = video._replace(is_finished=video.is_finished and not one.job.active)
             video = video._replace(failure=video.failure and (failure or self.failure_of(one)))
             if is_filmed(path, self.results):
                 videos[key] = video.with_analysis(foreign.of(path)).with_setup(self.sessions.setups)

@@ -2,6 +2,7 @@
 
 import warnings
 from bisect import bisect_left, bisect_right
+from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -190,6 +191,15 @@ def key_frames(path: str | Path, shares: Iterable[float]) -> Iterator[UInt8[Tens
                 if frame.pts not in seen:
                     seen.add(frame.pts)
                     yield _to_tensor(frame, stream, colours, path)
+
+
+def last_frame(path: str | Path) -> UInt8[Tensor, "3 H W"]:
+    """Read the last frame without a pass through the whole file, if its format can seek."""
+    with open_stream(path) as (container, stream), suppress(av.error.FFmpegError, IndexError):
+        time = (container.start_time or 0) + (container.duration or 0)
+        container.seek(int(time / av.time_base / float(stream.time_base or 1)), stream=stream)
+        return _to_tensor(deque(container.decode(stream), maxlen=1)[0], stream, VideoReformatter(), path)
+    return read_frames(path, [count_frames(path) - 1])[0]
 
 
 def has_packets_of_one_size(path: str | Path) -> bool:

@@ -14,7 +14,7 @@ from street_clip import clip as clip  # a fixture
 
 from retracker.demo import batch_process
 from retracker.results import read_tracks
-from retracker.study.setup import placer
+from retracker.study.setup import bumps, placer
 
 FOUND = {}  # in pictures, by what was looked for and by their hashes
 
@@ -29,7 +29,7 @@ def once(what, pictures, find):
 @pytest.fixture(scope="module", autouse=True)
 def compared_once():
     """Tests copy the same videos, and it takes seconds to look for a bump in one, or to match two."""
-    propose, steady_frames = placer.Placer._propose, placer.steady_frames
+    propose, steady_frames, beyond = placer.Placer._propose, placer.steady_frames, bumps._motion_beyond
 
     def proposed(self, first, second):
         return once("motions", (first.image, second.image), lambda: propose(self, first, second))
@@ -37,9 +37,13 @@ def compared_once():
     def steady(frames, proposer):
         return once("bump", frames, lambda: steady_frames(frames, proposer))
 
+    def at_end(*arguments):
+        return once("end", arguments[:-1], lambda: beyond(*arguments))
+
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placer.Placer, "_propose", proposed)
         patch.setattr(placer, "steady_frames", steady)
+        patch.setattr(bumps, "_motion_beyond", at_end)
         yield
     FOUND.clear()
 

@@ -224,6 +224,11 @@ def test_a_video_goes_on_where_it_was_stopped_although_it_was_corrected_since(
 def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, folder):
     with start(folder) as app:
         assert app.states() == ["done", "partly"]
+        table = json.loads(app.client.post("/api/workspace/summary", json={}).text.splitlines()[-1])
+        durations = [row[table["columns"].index("duration_s")] for row in table["rows"]]
+        assert durations[0] and durations[1] is None
+        assert f"left empty in {NAMES[1]}: tracking has not finished" in " ".join(table["notes"])
+        assert retracker.summarise(folder).text == table["csv"]
         assert app.export()[0].namelist() == [
             "ann_day_1_tracks.csv",
             "bö_day_1_tracks_incomplete.csv",

@@ -101,7 +101,7 @@ def test_the_whole_setup_replaces_that_of_other_videos(study):
     ("method", "path", "body", "heading", "expected"),
     [
         ("PUT", "/span", {"first": 1, "last": 4}, "distance_cm", "6"),
-        ("PUT", "/points/2/wrong", {"stretches": [[0, 5]]}, "part", "body centre without tail"),
+        ("PUT", "/points/2/wrong", {"stretches": [[0, 5]]}, "part", "nose without tail"),
     ],
 )
 def test_the_table_follows_an_edit(study, method, path, body, heading, expected):
@@ -118,9 +118,13 @@ def test_a_fixed_point_is_no_part_of_the_body(study):
 
 def test_clicked_points_without_names_get_a_row_each(open_page, clip):
     video = open_page(clip)
-    video.add(0, [40, 40], [80, 60])
+    video.add(0, [40, 40], [80, 60], [60, 20])
     video.track()
-    assert Study(video.client).column("animal") == ["1", "2"]
+    study = Study(video.client)
+    assert study.column("animal") == ["1", "2", "3"]
+    video.ask("PUT", "/points/2/name", name="ball")
+    assert study.column("animal") == ["1", "ball", "3"]
+    assert not any("differ" in note for note in study.table()["notes"])
 
 
 def test_the_distance_of_two_points_is_a_curve(study):

@@ -187,3 +187,57 @@ def test_one_setup_for_two_frame_sizes_is_named(capsys):
     replace(mouse(), size=(800, 1200)).save("results/b_tracks.npz")
     assert main("measure results --setup setup.yaml".split()) == 0
     assert "1200 x 800" in capsys.readouterr().out
+
+
+def visits_of(result, tmp_path, setup=ZONED):
+    summarise({"a": result}, setup).save_visits(tmp_path / "visits.csv")
+    return [(visit["zone"], visit["visit"]) for visit in read_csv(tmp_path / "visits.csv")]
+
+
+def test_a_zone_outside_the_frame_has_an_empty_visit(tmp_path):
+    setup = Setup(zones=[STRIP, Circle("far", (900, 900), 10), Circle("shunned", (50, 300), 10)])
+    assert visits_of(mouse(), tmp_path, setup) == [("strip", "1"), ("far", "")]
+
+
+def test_a_trial_that_is_spent_in_hiding_has_its_cause_and_an_empty_visit(tmp_path):
+    result = mouse(hidden=np.s_[25:75])
+    setup = Setup(zones=[replace(STRIP, hides=True)], trial=Trial(start_s=1.2, duration_s=1))
+    assert np.isnan(row_of(result, setup)["time_in_strip_s"]) and "never seen" in notes_of(result, setup)
+    assert visits_of(result, tmp_path, setup) == [("strip", "")]
+
+
+@pytest.mark.parametrize(
+    ("wrong", "place", "empty"),
+    [
+        (np.s_[70:85], 250 + 100j, {"time_in_strip_s", "entries_into_strip"}),
+        (np.s_[30:45], 250 + 350j, {"time_in_strip_s", "entries_into_strip"}),
+        (np.s_[70:85], 400 + 350j, set()),
+    ],
+    ids=["into a zone", "out of a zone", "elsewhere"],
+)
+def test_the_wrong_side_of_a_jump_gives_a_zone_no_number(wrong, place, empty):
+    centre = WALK.copy()
+    centre[wrong] = place
+    row = row_of(mouse(centre))
+    assert {name for name in ("time_in_strip_s", "entries_into_strip") if np.isnan(row[name])} == empty
+    assert ("which side of a jump" in notes_of(mouse(centre))) == bool(empty)
+
+
+def test_a_jump_into_a_zone_is_no_entry_although_its_time_is_negligible():
+    centre = np.append(WALK, np.full(1900, WALK[-1]))
+    centre[500:550] = 250 + 100j
+    row = row_of(mouse(centre), Setup(zones=[STRIP], darts=False))
+    assert np.isnan(row["entries_into_strip"]) and row["latency_to_strip_s"] == pytest.approx(1)
+
+
+def test_named_points_are_one_body_beside_a_row_for_each_other_point():
+    result = tracks_of(WALK[:, None] + [20, -20, 200j], names=("nose", "tail_base", ""))
+    rows = summarise({"a": result}).rows
+    assert [(row["animal"], row["part"]) for row in rows] == [("", MIDDLE), ("2", "2")]
+
+
+@pytest.mark.parametrize(
+    ("fps", "notes"), [(25, ""), (50, "The stated rate replaces the 25 frames/s of a.mp4.")]
+)
+def test_a_stated_rate_that_replaces_another_is_named(fps, notes):
+    assert notes_of(mouse(), Setup(fps=fps)) == notes

@@ -3,6 +3,7 @@
 import shutil
 from cmath import rect
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from fractions import Fraction
 from math import radians
 
@@ -10,10 +11,13 @@ import av
 import cv2
 import numpy as np
 import pytest
+from test_summary import read_csv, tracks_of
 
-from retracker import Circle, Polygon, Scale, Setup
+from retracker import Circle, Polygon, Scale, Setup, Trial, summarise
 from retracker.commands.example import NUM_FRAMES, SEEDS
 from retracker.data.arena.open_field import OpenField
+from retracker.media.track_formats import write_tracks
+from retracker.media.video import last_frame, read_video
 from retracker.media.video_writer import write_video
 from retracker.study.setup import backgrounds, placer
 from retracker.study.setup.backgrounds import background_of, decoded, sampled_frames
@@ -369,3 +373,48 @@ def test_a_video_with_many_key_frames_is_not_read_through(tmp_path, monkeypatch,
     video = write(tmp_path / name, walk(), codec, key_every=8)
     monkeypatch.setattr(backgrounds, "count_frames", lambda _: pytest.fail("the whole file is read"))
     sampled_frames(video)
+
+
+def study_of(folder, **videos):
+    """Each video is given by its frames, and by the places of one point in them."""
+    for name, (frames, places) in videos.items():
+        video = write(folder / f"{name}.mp4", frames)
+        result = tracks_of(places[:, None], names=("mouse",), size=(HEIGHT, WIDTH), fps=1.0)
+        write_tracks(folder / f"{name}_tracks.npz", result, "npz", str(video))
+    return folder
+
+
+def test_positions_without_axes_and_visits_follow_the_placing_of_the_setup(tmp_path):
+    places = np.full(3, 200 + 150j)
+    videos = {"a": ([room()] * 3, places), "b": ([moved(room(), BUMP)] * 3, BUMP(places))}
+    study = study_of(tmp_path, **videos, c=([noise(5, 4)] * 3, places))
+    summary = summarise(study, replace(WITH_ARENA, scale=IN_CM.scale, video=tmp_path / "a.mp4"))
+    summary.save_positions(tmp_path / "positions.csv")
+    summary.save_visits(tmp_path / "visits.csv")
+    xy = [(float(row["x"]), float(row["y"])) for row in read_csv(tmp_path / "positions.csv") if row["x"]]
+    np.testing.assert_allclose(xy, [(20, 15)] * 6, atol=0.1 * TOLERANCE_PX)
+    assert [visit["visit"] for visit in read_csv(tmp_path / "visits.csv")] == ["1", "1", ""]
+
+
+@pytest.mark.parametrize(("end", "row"), [(np.s_[:2], 0), (np.s_[-2:], -1)], ids=["first", "last"])
+def test_a_bump_near_an_end_empties_only_the_numbers_that_it_can_change(tmp_path, end, row):
+    frames, places = np.array([room()] * 60), np.full(60, 240 + 150j)
+    frames[end], places[end] = moved(room(), BUMP), BUMP(places[end])  # the point seems to leave the zone
+    study, setup = study_of(tmp_path, a=(frames, places)), replace(WITH_ARENA, video=tmp_path / "a.mp4")
+    summary = summarise(study, setup, bin_s=10)
+    seconds = [one["time_in_centre_s"] for one in summary.rows]
+    assert np.isnan(seconds.pop(row)) and seconds == [10] * 5
+    assert any("near the beginning or the end" in note for note in summary.notes)
+    within = summarise(study, replace(setup, trial=Trial(start_s=5, duration_s=50)))
+    assert (within.rows[0]["time_in_centre_s"], within.notes) == (50, [])
+
+
+def test_a_hand_at_the_very_beginning_is_no_bump(shared, tmp_path):
+    frames = [cv2.circle(room(), (150, 150), 140, 160, -1)] + [room()] * 39
+    assert shared.view(write(tmp_path / "hand.mp4", frames))[2:] == (False, ())
+
+
+@pytest.mark.parametrize("name", ["a.mp4", "a.ts", "a.h264"])
+def test_the_last_frame_is_found_whether_or_not_the_format_can_seek(tmp_path, name):
+    video = write(tmp_path / name, walk(), key_every=12)
+    assert last_frame(video).equal(read_video(video)[0][-1])

@@ -51,7 +51,7 @@ let numVisits = 0; // to videos whose state has yet to arrive
 const stage = new Stage($("stage"), {
   place: (xy, point, t) => (isLabelling() ? labelling.click(xy, point) : measuring.place(xy, point, t)),
   add: (xy, t) => {
-    if (["track", "measure"].includes(steps.current)) change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] }));
+    if (steps.current === "track") change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] }));
     else if (review.asks(selected)) correct(selected, xy, t);
     else select(null);
   },

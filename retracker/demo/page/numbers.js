@@ -2,6 +2,7 @@
 // A field is an <input type="text" class="number">, with these attributes where they apply:
 //   data-min, data-max   its range
 //   data-clamps          a number beyond the range means the range's end, and is not refused
+//   data-positive        it takes only numbers above 0
 //   data-step            of the arrow keys, counted from data-min
 //   data-whole           it takes whole numbers only
 //   data-fraction        it also takes a fraction, such as 1/30
@@ -59,6 +60,7 @@ function read(field) {
   const ambiguous = edits.get(field)?.typed === field.value && terms.find(isAmbiguous); // the page's own text is not
   if (ambiguous) return { refusal: bothReadings(ambiguous, isWhole) };
   if (isWhole && !Number.isInteger(number)) return { refusal: "Write a whole number." };
+  if ("positive" in field.dataset && number <= 0) return { refusal: "Write a number above 0." };
   const inRange = clamped(field, number);
   return inRange === number || "clamps" in field.dataset ? { number: inRange } : { refusal: rangeOf(field) };
 }

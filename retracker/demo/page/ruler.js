@@ -43,8 +43,7 @@ export class Ruler {
 
   finish() {
     const length = submittedNumber("ruler-length");
-    if (length > 0) this.close({ ends: this.ends, length, unit: $("ruler-unit").value });
-    else $("ruler-length").select();
+    if (length !== null) this.close({ ends: this.ends, length, unit: $("ruler-unit").value });
   }
 
   close(answer = null) {

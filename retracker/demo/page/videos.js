@@ -141,9 +141,9 @@ function statusOf(video, withState) {
 }
 
 // How far the labelling of a video has come, or its review once it has tracks.
-function workWords({ questions, doubtful, num_labelled: numLabelled }) {
-  if (questions === null) return numLabelled ? `${numLabelled} labelled` : "";
-  if (questions === 0) return numLabelled ? "reviewed" : "nothing to review";
+function workWords({ state, questions, doubtful, num_labelled: numLabelled }) {
+  if (questions === null || state === "untracked" || (state === "partly" && !questions)) return numLabelled ? `${numLabelled} labelled` : "";
+  if (questions === 0) return "nothing to review";
   return doubtful >= 0.001 ? `${(100 * doubtful).toFixed(1)} % doubtful` : "to review";
 }
 

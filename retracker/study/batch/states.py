@@ -111,14 +111,18 @@ class ResultStates(ResultFolder):
 
     def _progress_of(self, video: Path, done: WorkDone, deadline: float | None) -> State:
         result = self.of(video)
-        if result is not None and result.contents.run:
+        if result is not None and result.is_detected:
             if done.result == result.identity and done.detected < 1:  # as when its points were removed
                 return State.PARTLY if done.detected else State.UNTRACKED
             if result.contents.is_finished:
                 is_present = self.run_of(video, (), deadline) in (None, result.origin)
                 return State.DONE if is_present else State.OUTDATED
-        is_inherited = result is not None and not result.contents.run and not done.has_points
+        is_inherited = result is not None and not result.is_detected and not done.has_points
         if done.detected == 1 or done.is_clicked or is_inherited:
-            return State.DONE if self._run_of is None else State.OUTDATED
+            if self._run_of is not None:
+                return State.OUTDATED
+            in_file = result is None or result.is_finished
+            is_finished = in_file if done.is_finished is None or is_inherited else done.is_finished
+            return State.DONE if is_finished else State.PARTLY
         is_begun = self.journals and self.run_of(video, (), deadline) in self.journals
         return State.PARTLY if result or done.detected or is_begun else State.UNTRACKED

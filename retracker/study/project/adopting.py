@@ -57,14 +57,15 @@ def _apply(
     record = session.stored
     own = record if record and (record.points or record.result or record.removed) else None
     path = result.path if _is_only_copy(result, own) and not restores else result.unreviewed
+    link = session.link
     with naming(path, path.name):
         tracks = read_dense_tracks(path)
     check_video(tracks, session, path.name)
     is_reviewed = path == result.path and bool(result.review)
     is_untouched = not (own or session.edited)
     with session.derived() if is_untouched else nullcontext():  # it needs no copy of its result
-        if not result.contents.run:
-            _open(session, tracks, result.path.name)
+        if not result.is_detected:
+            _open(session, tracks, result, is_untouched=is_untouched)
         elif not (is_reviewed or restores) and _can_replay(session, result, tracks):
             _replay(session, tracks)
         else:
@@ -73,6 +74,7 @@ def _apply(
             _take(session, result, run, restores=restores, is_untouched=is_untouched)
         if _ends_early(session, result):
             session.shorten(result.contents.num_frames)
+    session.as_adopted = session.work if is_untouched and session.link == link else None
 
 
 def lacks_points(session: Session, result: Result) -> bool:
@@ -86,7 +88,7 @@ def lacks_points(session: Session, result: Result) -> bool:
             )
         else:
             return False
-    return bool(result.contents.run) and num_points < result.contents.num_points
+    return result.is_detected and num_points < result.contents.num_points
 
 
 def has_other_keyframes(result: Result, done: WorkDone) -> bool:
@@ -100,7 +102,7 @@ def has_other_keyframes(result: Result, done: WorkDone) -> bool:
 
 def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
     """Whether a result's file holds what the project and the detector's own tracks cannot give again."""
-    if result.review is None or not (result.contents.run and result.is_recorded):
+    if result.review is None or not (result.is_detected and result.is_recorded):
         return True
     if record is None:  # the project does not know this video
         return bool(result.review.edits)
@@ -109,10 +111,14 @@ def _is_only_copy(result: Result, record: VideoRecord | None) -> bool:
     return is_current and bool(record.points) and not has_columns
 
 
-def _open(session: Session, tracks: TrackResult, name: str) -> None:
-    """Take tracks that the app has made. They have all points, but only named ones replace namesakes."""
-    session.edit(points={key: point for key, point in session.points.items() if point.name})
-    open_tracks(session, tracks, name)
+def _open(session: Session, tracks: TrackResult, result: Result, *, is_untouched: bool) -> None:
+    """Take the tracks of clicked points. The app's own have all points, but only named ones replace any."""
+    if is_untouched or result.review or not result.contents.run:
+        session.edit(points={key: point for key, point in session.points.items() if point.name})
+    chosen = session.work.chosen
+    open_tracks(session, tracks, result.path.name)
+    if not result.is_finished:  # it ends where it was stopped, which nobody has chosen
+        session.edit(chosen=session.work.chosen._replace(last=chosen.last))
 
 
 def _is_new(session: Session, result: Result) -> bool:
@@ -123,6 +129,9 @@ def _is_new(session: Session, result: Result) -> bool:
         record = session.stored
         is_expected = record is None or not record.was_opened or record.has_tracks
         return is_expected and session.is_stored and not any(one.has_track for one in session.points.values())
+    if not result.is_detected:  # other points are no new tracks of the user's own
+        points = (point for point in session.points.values() if point.kind is not Kind.FIXED)
+        return not (session.edited and any(point.has_track for point in points))
     return not _is_only_a_part(session, result)
 
 
@@ -174,7 +183,7 @@ def _ends_early(session: Session, result: Result) -> bool:
 
 
 def _as_named(tracks: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> TrackResult:
-    if tracks.queries is not None or not (tracks.names and tracks.individuals and tracks.parts):
+    if not (tracks.names and tracks.individuals and tracks.parts):
         raise UserError("its result file is not a detector's")
     roles = list(zip(tracks.individuals, tracks.parts, strict=True))
     names, roles = present_names(tracks.names, roles, scheme, renamed)

@@ -4,10 +4,13 @@ from collections import Counter
 from typing import NamedTuple
 from unicodedata import normalize
 
+import numpy as np
+
+from retracker.study.project.intervals import covered
 from retracker.study.project.labelling import points_of
 from retracker.study.project.points import Kind, point_names
 from retracker.study.project.scheme import Scheme
-from retracker.study.project.session import Session
+from retracker.study.project.session import Session, Work
 from retracker.study.project.store import share_detected, without_tracks
 
 KeyframeRows = tuple[tuple[float, ...], ...]  # (point, t, x, y)
@@ -23,6 +26,7 @@ class WorkDone(NamedTuple):
     detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
     result: str = ""  # the identity of the result that these came from
     is_clicked: bool = False  # some points were tracked without a detector
+    is_finished: bool | None = None  # as ``is_finished`` says; None: its tracks are not loaded
 
 
 UNUSED = WorkDone(Counter())
@@ -59,4 +63,26 @@ def work_done(session: Session, scheme: Scheme, detector_names: tuple[str, ...])
         detected=detected,
         result=result,
         is_clicked=Kind.TRACKED in kinds,
+        is_finished=is_finished(work) if session.is_loaded else None,
     )
+
+
+def is_finished(work: Work) -> bool:
+    """Tell whether the clicked points are tracked from their first keyframes to the last chosen frame.
+
+    Beside a detector's tracks they are only landmarks, and the detector's run says how far it has come.
+    """
+    if share_detected(work):
+        return True
+    points = [point for point in work.points.values() if point.kind is Kind.TRACKED]
+    if not any(point.has_track for point in points):
+        return False
+
+    # Tracks from a file may have only every third frame.
+    known = np.flatnonzero(np.any([point.track["known"] for point in points], axis=0))
+    frames = np.arange(known[0], work.span.stop, np.gcd.reduce(np.diff(known)))
+    for point in points:
+        is_open = point.is_open & ~covered(point.wrong, work.num_frames)
+        if is_open[frames[frames >= max(work.span.start, point.anchors[0].t)]].any():
+            return False
+    return True

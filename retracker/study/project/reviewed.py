@@ -21,6 +21,7 @@ from retracker.results import TrackResult
 from retracker.study.errors import UserError
 from retracker.study.project.adopting import adopt
 from retracker.study.project.clips import SessionClip
+from retracker.study.project.listing import is_finished
 from retracker.study.project.pairing import REPLACED, is_replaced
 from retracker.study.project.questions import open_questions
 from retracker.study.project.records import VideoRecord, edits_hash
@@ -66,8 +67,6 @@ def is_behind(
     """Tell whether a video's file lacks the edits of this hash, or has a point under a former name."""
     if result is None:
         return record is not None and record.has_tracks
-    if result.has_queries and result.review is None:  # the app has never shown these tracks
-        return False
     if edits:
         return result.review is None or result.review.edits != edits
     if were_removed(record, result):
@@ -120,7 +119,8 @@ class ResultWriter(NamedTuple):
             result = Result.among(files)
             with session.lock:
                 self._prepare(session, result)
-                review = Review(edits_hash(session.stored), *session.doubts.get(session.revision, ()))
+                doubts = Doubts(*session.doubts.get(session.revision, ()))
+                review = Review(edits_hash(session.stored), *doubts, is_finished=is_finished(session.work))
                 tracks = self._tracks(session, result)
             if tracks is not None:
                 _replace(files, _with_details(*tracks, result), review, result)
@@ -148,7 +148,8 @@ class ResultWriter(NamedTuple):
             return None
         tracks, known = result_of(session, session.points, frames)
         tracks = _at_rate_of_file(tracks, session.clip) if session.setup.fps else tracks
-        tracks = replace(tracks, edges=self.scheme.edges, ids=None if of_run else tracks.ids)
+        ids = None if result is not None and result.is_detected else tracks.ids
+        tracks = replace(tracks, edges=self.scheme.edges, ids=ids)
         if not of_run or of_run == frames:
             return tracks, known
         others = np.setdiff1d(frames, [*of_run, *(anchor.t for point in points for anchor in point.anchors)])

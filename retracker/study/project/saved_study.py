@@ -192,6 +192,8 @@ class SavedStudy:
 
     def is_behind(self, video: Path, result: Result | None) -> bool:
         record = self.record(video)
+        if record and record.has_tracks and result and result.is_unjudged and video.exists():
+            return True
         return is_behind(record, edits_hash(record), result, self._writer.former)
 
     def keyframes(self, video: Path, detector: Detector) -> KeyframeRows:

@@ -99,6 +99,7 @@ class Session:
         self.was_tracked = False
         self.suggested: frozenset[int] = frozenset()  # frames to label
         self.result = ""  # identifies the result on disk from which it has taken tracks
+        self.as_adopted: Work | None = None  # what that result has made of it, if nobody had worked on it
         self.fault = ""  # why its video or that result cannot be opened
         self.digest = ""  # the video's hash, once it has been needed
         self.stored: VideoRecord | None = None  # from which the work is loaded
@@ -207,7 +208,7 @@ class Session:
             return
         self.frames = FrameCache()
         if self.is_stored and not self.job.active:
-            self._clip = self._work = None
+            self._clip = self._work = self.as_adopted = None
             self.times = {}
             self.result = ""
             self._next_key = 1

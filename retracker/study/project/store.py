@@ -43,6 +43,11 @@ class Store:
             if session.is_stored:  # it was only being loaded
                 return
             record = record_of_work(session)
+            if _has_only_its_result(session):
+                facts = replace(self._located(record.video, session), num_frames=None)
+                session.stored = VideoRecord(video=facts, link=record.link, suggested=record.suggested)
+                session.stored_version = session.version
+                return
             try:
                 self._write_tracks(session)
             finally:
@@ -141,6 +146,14 @@ class Store:
         with suppress(ValueError):  # it is on another drive
             path = Path(os.path.relpath(path, self._home))
         return replace(facts, name=video.name, path=path.as_posix(), sample=sample)
+
+
+def _has_only_its_result(session: Session) -> bool:
+    """Whether only its setup has changed since it took its result, which then has no edits to get."""
+    adopted, work = session.as_adopted, session.work
+    if adopted is None or session.was_tracked or (session.stored and session.stored.points):
+        return False
+    return replace(work, link=adopted.link).is_as(adopted)
 
 
 def facts_of(session: Session) -> VideoFacts:

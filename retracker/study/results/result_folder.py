@@ -46,7 +46,7 @@ class Result(NamedTuple):
     contents: Contents  # as its run left it; the run is empty if the tracks were made in the app
     review: Review | None
     roles: tuple[tuple[str, str], ...]  # the individual and the part of each point
-    has_queries: bool  # as no detector's result has
+    is_detected: bool  # its run is a detector's
     video: KnownVideo
     tracked_as: str  # what its run calls the video; empty if it has no record
 
@@ -69,7 +69,25 @@ class Result(NamedTuple):
             return None
         roles = tuple(zip(texts.get("individuals", ()), texts.get("parts", ()), strict=False))
         tracked_as = files.tracked_as if written else ""
-        return Result(files.name, path, contents, read_review(path), roles, has_queries, video, tracked_as)
+        review = read_review(path)
+        if has_queries and review:  # points may have been clicked in place of a detector's
+            with suppress(OSError, ValueError), open_npz(unreviewed_path(path), "tracks") as arrays:
+                has_queries = "queries" in arrays
+        is_detected = bool(contents.run) and not has_queries
+        return Result(files.name, path, contents, review, roles, is_detected, video, tracked_as)
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether its run has ended, or the app has tracked all its clicked points."""
+        in_app = self.review and self.review.is_finished
+        if in_app is None:
+            return self.contents.is_finished
+        return in_app and (self.contents.is_finished or not self.is_detected)
+
+    @property
+    def is_unjudged(self) -> bool:
+        """Whether it has clicked points from the app, and a note that does not say if they are finished."""
+        return self.review is not None and self.review.is_finished is None and not self.is_detected
 
     @property
     def out(self) -> Path:

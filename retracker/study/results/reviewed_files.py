@@ -23,6 +23,7 @@ class Review(NamedTuple):
     doubtful: float | None = None  # the share of positions; None: they have not been counted yet
     questions: int | None = None
     checksum: int = 0  # of its arrays
+    is_finished: bool | None = None  # whether no clicked point has yet to be tracked; None: it does not say
 
 
 def unreviewed_path(result: Path) -> Path:

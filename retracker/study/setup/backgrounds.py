@@ -10,7 +10,7 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.media.resizing import Size
-from retracker.media.video import count_frames, iterate_frames, key_frames, probe
+from retracker.media.video import count_frames, iterate_frames, key_frames, last_frame, probe
 
 NUM_FRAMES = 9  # an animal or a hand vanishes unless it covers one place in most of them
 MIN_KEY_FRAMES = 5  # a median of fewer keeps too much of what moves
@@ -36,10 +36,27 @@ def sampled_frames(video: Path, part: Part = WHOLE) -> list[Image]:
 
     frames = [_resized(frame, size) for frame in key_frames(video, MOMENTS)] if part == WHOLE else []
     if len(frames) < MIN_KEY_FRAMES:  # the video is short, or its format cannot seek
-        start, stop = part[0] or 0, count_frames(video) if part[1] is None else part[1] + 1
-        numbers = (start + MOMENTS * (stop - start)).astype(int).tolist()
-        frames = [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
+        frames = frames_of(video, sampled_numbers(span_of(video, part)), size)
     return frames
+
+
+def span_of(video: Path, part: Part) -> range:
+    return range(part[0] or 0, count_frames(video) if part[1] is None else part[1] + 1)
+
+
+def sampled_numbers(span: range) -> list[int]:
+    return (span.start + MOMENTS * len(span)).astype(int).tolist()
+
+
+def frames_of(video: Path, numbers: Sequence[int], size: Size) -> list[Image]:
+    return [_resized(frame, size) for _, frame in iterate_frames(video, numbers)]
+
+
+def end_frames(video: Path, part: Part, size: Size) -> tuple[Image, Image]:
+    """Read the first and the last frame of a part. Raises ValueError or OSError."""
+    [first] = frames_of(video, [part[0] or 0], size)
+    [last] = [_resized(last_frame(video), size)] if part[1] is None else frames_of(video, [part[1]], size)
+    return first, last
 
 
 def background_of(frames: Sequence[Image]) -> bytes:

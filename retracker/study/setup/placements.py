@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from math import degrees
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -73,6 +73,23 @@ class Finding(StrEnum):
 UNPLACED = Finding.OTHER_BOX, Finding.MIRRORED, Finding.LOST
 
 
+class EndBump(NamedTuple):
+    """Frames at the beginning or the end of a video, in some of which the camera or the box has moved."""
+
+    first: int
+    last: int
+    motion: Similarity  # from the rest of the video to the frame at its very end
+
+    @staticmethod
+    def from_json(entries: Sequence[Any]) -> EndBump:
+        """Raises ValueError or TypeError."""
+        first, last, motion = entries
+        return EndBump(int(first), int(last), Similarity.from_json(motion))
+
+    def to_json(self) -> list[Any]:
+        return [self.first, self.last, self.motion.to_json()]
+
+
 @dataclass(frozen=True, kw_only=True)
 class Placement:
     """The way from the pixels of a setup to those of a video."""
@@ -83,6 +100,7 @@ class Placement:
     basis: str = (
         ""  # a hash of what it was found from: the setup's background and shapes, and the chosen frames
     )
+    end_bumps: tuple[EndBump, ...] = ()
 
     @staticmethod
     def of(similarity: Similarity, finding: Finding = Finding.UNMOVED) -> Placement:
@@ -97,10 +115,13 @@ class Placement:
             box=Similarity.from_json(entries["box"]),
             finding=Finding(entries["finding"]),
             basis=str(entries["basis"]),
+            end_bumps=tuple(map(EndBump.from_json, entries.get("end_bumps", ()))),
         )
 
     def to_json(self) -> dict[str, Any]:
-        return vars(self) | {"camera": self.camera.to_json(), "box": self.box.to_json()}
+        entries = {"camera": self.camera.to_json(), "box": self.box.to_json()}
+        bumps = {"end_bumps": [bump.to_json() for bump in self.end_bumps]} if self.end_bumps else {}
+        return entries | {"finding": self.finding, "basis": self.basis} | bumps
 
     def after(self, first: Placement) -> Placement:
         return Placement(

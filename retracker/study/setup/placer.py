@@ -20,15 +20,15 @@ from retracker.media.cropping import crop_of
 from retracker.media.files import existing_file, sample_of, write_text
 from retracker.media.video import probe
 from retracker.study.setup.backgrounds import WHOLE, Part, background_of, decoded, sampled_frames
-from retracker.study.setup.bumps import steady_frames
+from retracker.study.setup.bumps import end_bumps, steady_frames
 from retracker.study.setup.comparison import NOTHING_DRAWN, Comparison, Layout
 from retracker.study.setup.edges import Scene
 from retracker.study.setup.motions import proposed_motions
-from retracker.study.setup.placements import IDENTITY, Finding, Placement, Similarity
+from retracker.study.setup.placements import IDENTITY, EndBump, Finding, Placement, Similarity
 from retracker.study.setup.setups import Setup, holds, shapes_of
 from retracker.study.setup.zones import Circle
 
-METHOD = 4  # raise it when backgrounds are made or compared in another way
+METHOD = 5  # raise it when backgrounds are made or compared in another way
 KEPT_BACKGROUNDS = 16  # in memory
 MAX_COMPARED = 9  # videos of a study, among which the most usual one is looked for
 SAME_SHAPE = 0.01  # radians between two frames' diagonals; a smaller copy's sides are rounded
@@ -41,6 +41,7 @@ class View(NamedTuple):
     background: bytes
     height: int  # of its frames
     is_bumped: bool  # in its middle
+    end_bumps: tuple[EndBump, ...]
 
 
 class Placer:
@@ -81,7 +82,8 @@ class Placer:
                 if (known := Placement.from_json(pair["placement"])).basis == basis:
                     return known
             view = self.view(video, part)
-            placement = replace(self._compare(setup, view, pixel_aspect, pair), basis=basis)
+            placement = self._compare(setup, view, pixel_aspect, pair)
+            placement = replace(placement, basis=basis, end_bumps=view.end_bumps)
             if view.is_bumped and holds(setup, placement.finding):
                 placement = replace(placement, finding=Finding.BUMPED)
             pair["placement"] = placement.to_json()
@@ -154,11 +156,15 @@ class Placer:
         with suppress(*DAMAGED):
             known = self._recall(name)
             decoded(background := b64decode(known["background"]))
-            return View(background, int(known["height"]), known["is_bumped"] is True)
+            bumps = tuple(map(EndBump.from_json, known["end_bumps"]))
+            return View(background, int(known["height"]), known["is_bumped"] is True, bumps)
         frames = sampled_frames(video, part)
         steady, is_bumped = steady_frames(frames, self._propose)
-        view = View(background_of(steady), probe(video).height, is_bumped)
-        self._remember(name, view._asdict() | {"background": b64encode(view.background).decode()})
+        height = probe(video).height
+        bumps, is_bumped = ((), True) if is_bumped else end_bumps(video, part, steady, height, self._propose)
+        view = View(background_of(steady), height, is_bumped, bumps)
+        texts = {"background": b64encode(view.background).decode(), "end_bumps": [b.to_json() for b in bumps]}
+        self._remember(name, view._asdict() | texts)
         return view
 
     def _propose(self, first: Scene, second: Scene) -> list[Similarity]:

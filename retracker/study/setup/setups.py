@@ -196,6 +196,14 @@ def by_size(setup: Setup, height: int | None) -> Placement:
     )
 
 
+def with_default_axes(placed: Setup, drawn: Setup, placement: Placement, pixel_aspect: float) -> Setup:
+    """If a placed setup has no axes, give it those of the video that it was ``drawn`` in."""
+    if placed.axes is not None or drawn.video_height is None or placement.box == IDENTITY:
+        return placed
+    default = Setup(axes=Axes(origin=(0.0, float(drawn.video_height))))
+    return replace(placed, axes=placed_setup(default, placement, pixel_aspect).axes)
+
+
 def placed_setup(setup: Setup, placement: Placement, pixel_aspect: float) -> Setup:
     """Give a setup in the pixels of another video."""
     camera, box = placement.camera, placement.box

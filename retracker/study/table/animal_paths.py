@@ -117,7 +117,7 @@ def _measured_place(
     else:
         parts = np.flatnonzero(is_end[is_used])
         parts = parts if len(parts) == 2 else bodies.ends_of(used, names[is_used])
-        title = f"middle of {' and '.join(names[is_used][parts])}" if len(parts) > 1 else "body centre"
+        title = "middle of " * (len(parts) > 1) + " and ".join(names[is_used][parts])
     if rare := ", ".join(names[is_body & ~is_used]):
         title += f" without {rare}"
     return title, is_used, paths.body_centre(used, parts)

@@ -60,7 +60,8 @@ def body_in(recording: Recording) -> Body:
     rows = slice(None, None, 1 + len(tracks.tracks) // MAX_POSES)
     places = replace(recording, rows=rows, setup=replace(setup, arena=None)).visible_places()
     is_seen = np.isfinite(places)
-    parts = max(recording.animals.values(), key=lambda own: is_seen[:, list(own.values())].any(1).sum())
+    bodies = [own for own in recording.animals.values() if len(own) > 1] or recording.animals.values()
+    parts = max(bodies, key=lambda own: is_seen[:, list(own.values())].any(1).sum())
     names = np.array([name for name in recording.body_among(parts) if is_seen[:, parts[name]].any()])
     if len(names) < 2:
         return Body([], [], [])

@@ -20,7 +20,8 @@ from retracker.study.table.table_setups import PlacedSetup, TableSetups
 
 MAX_CAUSES = 3
 SHORTER = 0.99  # of a trial; cameras that are set to its length stop a few frames early
-OUTDATED = "The tracks of {names} are outdated. Press Continue in the app, or run retracker track again."
+TRACK_AGAIN = "Press Continue in the app, or run retracker track again."
+OUTDATED = "The tracks of {names} are outdated. " + TRACK_AGAIN
 EARLIER = (
     "There are rows for earlier recordings, whose paths other videos have taken: {names}. If a video was "
     "only cut or compressed, its animal counts twice. To take such a row out, move its result files away."
@@ -56,6 +57,14 @@ SIZES = (
 UNCOMPARED = "The videos show different scenes, so the setup is used as it stands in all of them."
 MIN_IN_VIEW = 0.9  # of what the setup's own video shows of a zone; people draw up to the border
 OF_COPY = "DeepLabCut has analysed a copy of {} at another size. Its positions have been scaled to the video."
+UNFINISHED = (
+    "The numbers are left empty in {}: tracking has not finished. Track the rest, or choose tracked frames "
+    "with I and O in the app."
+)
+UNSEEN = (
+    "The numbers of an animal are left empty in {}: it is never seen in the measured frames, and may be "
+    "hidden in a zone or absent."
+)
 SHORT_TRIAL = "The trial is shorter than its rule says in {}."
 CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in their order along the border."
 JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
@@ -73,6 +82,13 @@ ON_DOUBTS = {
     Doubt.DARTS: (
         "the whole body jumps, which may be a dart or an error of tracking. State in the setup whether the "
         "animal darts (darts: true or false)."
+    ),
+    Doubt.JUMPS: (
+        "they depend on which side of a jump is right. Correct the wrong positions, or mark them as wrong."
+    ),
+    Doubt.BUMP: (
+        "the camera or the box moves near the beginning or the end. Let the trial, or the frames that you "
+        "choose with I and O in the app, leave that part out."
     ),
     Doubt.HIDES: (
         "the animal vanishes at the border of a zone ({names}), and may be hidden in it. State in the setup "
@@ -109,15 +125,20 @@ class Oddities(NamedTuple):
 
 def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities:
     setup, recording = placed.setup, agreed.reading.recording
+    if not recording.is_finished:
+        return Oddities([UNFINISHED], [], recording.tracks.size, {}, [])
     sentences = [ON_PLACING[state] for state in placed.states]
     sentences += [] if placed.holds else [WITHHELD + REMEDIES[placed.doubted[1]]]
     sentences += _on_zones(placed, recording)
+    sentences += [] if all(path.runs for path in agreed.reading.followed.values()) else [UNSEEN]
     if agreed.landmarks:
         parts = _as_text(agreed.landmarks)
         sentences.append(f"In {{}}, the parts that stay still are taken as landmarks: {parts}.")
     if any(len(tracks) > 1 for tracks in agreed.reading.identities.tracks_of.values()):
         sentences.append(JOINED)
     sentences += _on_result(video, recording) if isinstance(video, StudyVideo) else []
+    if placed.is_rate_stated and recording.replaced_rate:
+        sentences.append(f"The stated rate replaces the {recording.replaced_rate:.3g} frames/s of {{}}.")
     duration_s = setup.trial and setup.trial.duration_s
     if duration_s and recording.times[-1] - recording.times[0] < SHORTER * duration_s:
         sentences.append(SHORT_TRIAL)

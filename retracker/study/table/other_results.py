@@ -15,6 +15,8 @@ from retracker.study.results.result_files import files_named
 from retracker.study.results.result_folder import ResultFolder
 from retracker.study.results.reviewed_files import UNREVIEWED
 
+SAVE_NPZ = "track with --save npz"
+
 
 class OtherResults:
     """Tells the results of some videos from all the others."""
@@ -35,7 +37,7 @@ class OtherResults:
     def why_no_animal(self, file: Path) -> str:
         """Say why a result cannot be measured by itself; empty if it can."""
         if file.suffix != ".npz":
-            return "saved without an .npz; track with --save npz"
+            return f"saved without an .npz; {SAVE_NPZ}"
         if is_earlier(file):
             return "replaced by a later result"
         if self._is_second(file):

@@ -3,6 +3,8 @@
 Places are complex numbers x + iy in square pixels, and NaN where they are not known.
 """
 
+from itertools import pairwise
+
 import numpy as np
 from jaxtyping import Bool, Complex, Float, Int
 from scipy.signal import savgol_filter
@@ -158,6 +160,18 @@ def darts_among(
             stretch = abs(poses[rows] - poses[rows, part, None]) - usual
             is_dart[after[(stretch > TORN * abs(steps)[:, None]).any(1)]] = False
     return is_dart
+
+
+def without_shorter_sides(
+    places: Places, runs: Runs, is_jump: Bool[np.ndarray, " T"], times: Float[np.ndarray, " T"]
+) -> Places:
+    """Take the shorter of the two runs at each jump to be wrong, and lead the path straight past it."""
+    is_wrong = np.zeros(len(places), bool)
+    for before, after in pairwise(runs):
+        if is_jump[after[0]]:
+            is_wrong[slice(*min(before, after, key=lambda run: run[1] - run[0]))] = True
+    is_right = np.isfinite(places) & ~is_wrong
+    return np.where(is_wrong, np.interp(times, times[is_right], places[is_right]), places)
 
 
 def quantiles(values: Float[np.ndarray, "K P"], shares: list[float]) -> Float[np.ndarray, "Q P"]:

@@ -1,6 +1,6 @@
 """Measuring a video in each plausible way, and leaving out the numbers on which these do not agree.
 
-A reading is the setup with one more statement, or other zones for some gaps of one animal.
+A reading is the setup with one more statement, or other zones for some frames of one animal.
 It is computed only where the tracks raise that doubt.
 """
 
@@ -12,15 +12,16 @@ from itertools import chain
 from math import inf, isnan, nan
 from typing import NamedTuple
 
+import numpy as np
+
+from retracker.results.fitting import TOLERANCE
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.bodies import Body, body_in
 from retracker.study.table.identities import Identities, identities_in
-from retracker.study.table.paths import MIN_DISTANCE_PX
+from retracker.study.table.paths import MIN_DISTANCE_PX, Places, without_shorter_sides
 from retracker.study.table.recordings import Recording
 from retracker.study.table.rows import Row, summary_rows, zone_rows
 from retracker.study.table.stays import Gaps
-
-TOLERANCE = 0.05  # of a row's distance or duration
 
 
 class Doubt(StrEnum):
@@ -29,6 +30,8 @@ class Doubt(StrEnum):
     BODY_PARTS = auto()
     BODY_ENDS = auto()
     DARTS = auto()
+    JUMPS = auto()  # on which side of an error the animal is; only the tracks can settle it
+    BUMP = auto()  # when the camera or the box has moved, near an end of the video
     HIDES = auto()
     OVERLAP = auto()  # whether a hidden animal is in a zone that has a part of its shelter
     TRIAL = auto()  # whether the animal was there before it is first seen, and after it is last seen
@@ -78,7 +81,7 @@ def settled(recording: Recording, part: str | None, bin_s: float | None) -> Sett
         cells = {
             (animal, n, heading)
             for animal in rows.keys() & others.keys()
-            for n, heading in _disagreeing(rows[animal], others[animal], jitter)
+            for n, heading in _disagreeing(rows[animal], others[animal], jitter, doubt)
         }
         if cells:
             empty |= cells
@@ -153,10 +156,24 @@ def _rows_of_other_stays(
             (Doubt.OVERLAP, sorted(gaps.changed_by(anywhere)), anywhere),
             (Doubt.TRIAL, [], gaps.if_present()),
         ]
-        for doubt, concerned, stays in readings:
-            if from_zones := gaps.distances(stays):
+        others = [(doubt, concerned, gaps.distances(stays)) for doubt, concerned, stays in readings]
+        for doubt, places in _other_places(recording, path):
+            others.append((doubt, [], Gaps(recording, path._replace(places=places)).distances()))
+        for doubt, concerned, from_zones in others:
+            if from_zones:
                 changes = zip(rows[animal], zone_rows(recording, path, from_zones, bin_s), strict=True)
                 yield _Other(doubt, concerned, {animal: [row | cells for row, cells in changes]})
+
+
+def _other_places(recording: Recording, path: AnimalPath) -> Iterator[tuple[Doubt, Places]]:
+    """Say where else among the zones the animal may be while it is seen."""
+    if path.is_jump.any():
+        places = without_shorter_sides(path.places, path.runs, path.is_jump, recording.times[:-1])
+        yield Doubt.DARTS if path.may_dart and recording.setup.darts is None else Doubt.JUMPS, places
+    for first, last, motion in recording.end_bumps:
+        frames = np.array(recording.frames)
+        is_moved = (first <= frames) & (frames <= last)
+        yield Doubt.BUMP, np.where(is_moved, motion.inverse()(path.places), path.places)
 
 
 def _by_animal(reading: Reading, bin_s: float | None) -> dict[str, list[Row]]:
@@ -166,10 +183,11 @@ def _by_animal(reading: Reading, bin_s: float | None) -> dict[str, list[Row]]:
     return rows
 
 
-def _disagreeing(rows: list[Row], others: list[Row], jitter: float) -> list[tuple[int, str]]:
+def _disagreeing(rows: list[Row], others: list[Row], jitter: float, doubt: Doubt) -> list[tuple[int, str]]:
     """Find the cells of one animal that another reading contradicts, by their rows and headings.
 
-    Entries alone raise no doubt: a path that brushes a border has one more or less in any reading.
+    Entries alone raise no doubt, since a path that brushes a border has one more or less in any reading.
+    Those that a jump makes are not of that kind.
     """
     cells = []
     for n, row in enumerate(rows):
@@ -182,7 +200,8 @@ def _disagreeing(rows: list[Row], others: list[Row], jitter: float) -> list[tupl
             else:
                 is_same = abs(own - another) <= tolerance
             cells += [] if is_same else [(n, heading)]
-    return [] if all(heading.startswith("entries_") for _, heading in cells) else cells
+    is_brushing = doubt is not Doubt.JUMPS and all(heading.startswith("entries_") for _, heading in cells)
+    return [] if is_brushing else cells
 
 
 def _tolerances(row: dict[str, float], jitter: float) -> dict[str, float]:

@@ -13,14 +13,16 @@ from retracker.media.labels.records import listed
 from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
 from retracker.results.review import doubtful_mask
 from retracker.results.tracked_frames import are_stills
-from retracker.results.units import Scale, point_index, with_times
+from retracker.results.units import Scale, point_index, replaced_rate, with_times
 from retracker.study.project.records import Chosen
+from retracker.study.setup.placements import EndBump
 from retracker.study.setup.rules import Trial
 from retracker.study.setup.setups import Setup, in_pixels
 from retracker.study.setup.zones import shares_in_frame
 from retracker.study.table.paths import ROUNDING_S, lasting
 from retracker.types import VideoTracks
 
+STATE_RATE = "state their rate (--fps, or in the app)"
 PRESENT_S = 1.0  # for so long an animal must be in the arena, before the trial counts as begun
 
 
@@ -38,6 +40,9 @@ class Recording:
     animals: dict[str, dict[str, int]]  # the column of each of their parts
     origin: int | None  # the column of the point that the origin follows
     is_placed: bool = True  # else the setup's scale, axes and shapes may be wrong in this video
+    is_finished: bool = True  # else tracking has yet to reach some of its frames
+    replaced_rate: float | None = None  # that of its own times, if the setup states another
+    end_bumps: tuple[EndBump, ...] = ()
 
     @property
     def scale(self) -> Scale:
@@ -108,9 +113,10 @@ def recording_of(
     """Prepare the frames of the trial; the columns ``landmarks`` belong to no animal. Raises ValueError."""
     if are_stills(tracks):
         raise ValueError("unrelated images have no paths")
+    own_rate = replaced_rate(tracks, setup.fps)
     tracks = with_times(evenly_spaced(tracks), setup.fps)
     if tracks.times is None:
-        raise ValueError("the times of the frames are not known; state their rate (--fps, or in the app)")
+        raise ValueError(f"the times of the frames are not known; {STATE_RATE}")
     origin = None
     if setup.axes and isinstance(setup.axes.origin, str | int):
         origin = point_index(tracks, setup.axes.origin)
@@ -125,6 +131,7 @@ def recording_of(
         animals=_animals(tracks, {*landmarks, origin}),
         origin=origin,
         is_placed=is_placed,
+        replaced_rate=own_rate,
     )
     return whole.with_setup(setup)
 
@@ -166,7 +173,7 @@ def _first_row_in_arena(whole: Recording) -> int:
 
 
 def _animals(tracks: VideoTracks, landmarks: Collection[int | None]) -> dict[str, dict[str, int]]:
-    """Group the named points into bodies. If no point has a name, each is an animal of its own."""
+    """Group the points into bodies. Without stated animals, the named ones are one, and so is each other."""
     labels = tracks.labels
     individuals = tracks.individuals or [""] * len(labels)
     parts = point_parts(tracks)
@@ -176,6 +183,10 @@ def _animals(tracks: VideoTracks, landmarks: Collection[int | None]) -> dict[str
     if not columns:
         raise ValueError("all points are landmarks")
     animals: dict[str, dict[str, int]] = defaultdict(dict)
-    for n in [n for n in columns if individuals[n]] or [n for n in columns if parts[n]]:
-        animals[individuals[n]][normalize("NFC", parts[n] or labels[n])] = n
-    return dict(animals) or {labels[n]: {labels[n]: n} for n in columns}
+    stated = [n for n in columns if individuals[n]]
+    named = [n for n in columns if parts[n]]
+    is_lone = len(named) == 1 < len(columns)  # like the points beside it, it is called by its label
+    for n in stated or columns:
+        animal = individuals[n] if stated or (parts[n] and not is_lone) else labels[n]
+        animals[animal][normalize("NFC", parts[n] or labels[n])] = n
+    return dict(animals)

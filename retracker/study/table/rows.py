@@ -78,6 +78,8 @@ def _rows_of(recording: Recording, columns: dict[str, Float[np.ndarray, " B"]]) 
 
 def _unknown(recording: Recording, headings: Iterable[str]) -> list[str]:
     """Select the columns that depend on a setup that is not placed, or on a zone that is not in view."""
+    if not recording.is_finished:
+        return [heading for heading in headings if heading != "bin_start_s"]
     setup, unit = recording.setup, recording.scale.unit
     shares = recording.shares_in_frame()
     zones = [zone.name for zone in setup.zones if not recording.is_placed or shares.get(zone.name) == 0]
@@ -169,15 +171,15 @@ def visit_lines(
 ) -> Iterator[str]:
     """Yield the text of ``VISIT_COLUMNS`` for each entry into a zone. It lasts to the last frame in it.
 
-    ``unsettled`` are the headings that each animal has no number for. Such a zone gets one row without any.
+    A zone whose numbers are not known, or are among an animal's ``unsettled`` headings, gets one empty row.
     """
     times, scale, frames = recording.times, recording.scale, recording.frames
-    for animal, path in followed.items() if recording.is_placed else ():
+    for animal, path in followed.items():
         for zone, from_zone in Gaps(recording, path).distances().items():
             names: list[Cell] = [recording.name, dirname(recording.name), animal, path.part, zone]
-            headings = (heading.format(zone=zone, unit=scale.unit) for heading in ZONE_COLUMNS)
+            headings = [heading.format(zone=zone, unit=scale.unit) for heading in ZONE_COLUMNS]
             *lacks_visits, lacks_distance = (heading in unsettled.get(animal, ()) for heading in headings)
-            if any(lacks_visits):
+            if any(lacks_visits) or not path.runs or headings[0] in _unknown(recording, headings):
                 yield csv_line(names + [nan] * (len(VISIT_COLUMNS) - len(names))) + "\r\n"
                 continue
             is_inside = from_zone == 0

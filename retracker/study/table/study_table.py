@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, nan
 from os import PathLike
 from pathlib import Path
@@ -158,7 +158,9 @@ class StudyTable:
         return Measured(agreed.rows, oddities_of(video, placed, agreed)), agreed.reading
 
     def add(self, name: str, video: Video, placed: PlacedSetup, measured: Measured) -> None:
-        number = self.notes.add(name, placed, measured.oddities, (str(row["part"]) for row in measured.rows))
+        # A point that is an animal of its own has no other part to choose.
+        parts = (str(row["part"]) for row in measured.rows if row["part"] != row["animal"])
+        number = self.notes.add(name, placed, measured.oddities, parts)
         self._rows += [row | {"setup": number} for row in measured.rows]
         self._videos.append((name, video))
 
@@ -185,9 +187,8 @@ def setup_of(video: Video, setups: TableSetups) -> PlacedSetup:
     """Place the setup in a video that can be measured. Raises ValueError for another, or OSError."""
     if isinstance(video, VideoTracks):
         return setups.of(None)
-    if video.result is None or not video.is_finished:
-        cause = "not tracked" if video.result is None else "tracked only in part"
-        raise ValueError(video.failure or cause)
+    if video.result is None:
+        raise ValueError(video.failure or "not tracked")
     return setups.of(video)
 
 
@@ -211,9 +212,16 @@ def _read(name: str, video: Video, placed: PlacedSetup) -> Recording:
 
     # A fixed point is no part of a body, nor is a point that was clicked beside those of a detector.
     kinds = (Kind.FIXED, Kind.TRACKED) if record and record.detected else (Kind.FIXED,)
-    labels = {point["name"] or str(point["id"]) for point in points if point["kind"] in kinds}
+    ids = range(len(points)) if tracks.ids is None else [point["id"] for point in points]
+    labels = {one["name"] or str(key) for key, one in zip(ids, points, strict=True) if one["kind"] in kinds}
     landmarks = [n for n, label in enumerate(tracks.labels) if label in labels]
-    return recording_of(name, tracks, setup, chosen, landmarks, is_placed=placed.holds)
+    try:
+        recording = recording_of(name, tracks, setup, chosen, landmarks, is_placed=placed.holds)
+    except ValueError as error:
+        if video.is_finished:
+            raise
+        raise ValueError("tracked only in part") from error  # as when the tracks end before the trial
+    return replace(recording, is_finished=video.is_finished, end_bumps=placed.end_bumps)
 
 
 def _write_csv(path: Path, pieces: Iterable[str]) -> None:

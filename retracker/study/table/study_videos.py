@@ -174,7 +174,7 @@ def _name_of(video: Path, source: Path, study: SavedStudy | None) -> str:
 
 def _is_whole(result: Result, record: VideoRecord | None) -> bool:
     detected = record.detected if record else 0
-    return detected == 1 or (result.contents.is_finished if result.contents.run else not detected)
+    return detected == 1 or (result.is_finished and (result.is_detected or not detected))
 
 
 def results_in(folder: Path) -> Path:

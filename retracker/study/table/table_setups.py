@@ -16,7 +16,7 @@ from retracker.study.project.records import Chosen
 from retracker.study.results.following import known_video
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.setup.links import SetupLink
-from retracker.study.setup.placements import UNPLACED
+from retracker.study.setup.placements import UNPLACED, EndBump
 from retracker.study.setup.placer import Placer
 from retracker.study.setup.setup_files import video_of
 from retracker.study.setup.setups import (
@@ -27,6 +27,7 @@ from retracker.study.setup.setups import (
     overridden,
     placed_setup,
     stated_in,
+    with_default_axes,
     without,
 )
 from retracker.study.table.study_videos import StudyVideo
@@ -44,6 +45,8 @@ class PlacedSetup(NamedTuple):
     ] = ()  # of the links of the app's setup and the stated one, as far as they say anything
     doubted: tuple[bool, bool] = (False, False)  # whether the app's setup, and the stated one, do not hold
     drawn_height: int | None = None  # of the frames in which its zones were drawn
+    end_bumps: tuple[EndBump, ...] = ()
+    is_rate_stated: bool = False  # for all videos alike, and not for its camera
 
     @property
     def holds(self) -> bool:
@@ -117,7 +120,16 @@ class TableSetups:
             ]
         doubted = not link.holds(left), not own.holds(self.stated)
         height = (self.stated if stated.zones else stored).video_height
-        return PlacedSetup(setup, original, tuple(filter(None, dict.fromkeys(states))), doubted, height)
+        end_bumps = (
+            own.placement(self.stated, frames.height)
+            if stated.zones
+            else link.placement(stored, frames.height)
+        ).end_bumps
+        if not any(doubted):
+            drawn, used = (self.stated, own) if is_matched(stated) else (stored, link)
+            setup = with_default_axes(setup, drawn, used.placement(drawn, frames.height), frames.pixel_aspect)
+        named = tuple(filter(None, dict.fromkeys(states)))
+        return PlacedSetup(setup, original, named, doubted, height, end_bumps, stated.fps is not None)
 
     def _stored(self, video: StudyVideo | None) -> tuple[Setup, SetupLink]:
         if video is None or (record := video.record) is None:
