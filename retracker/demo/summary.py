@@ -43,7 +43,7 @@ OF_THE_ANIMALS = ("body_parts", "body_ends", "darts", "num_animals", "trial")
 ADVICE = {
     REMEDIES[0]: "press Setup is right or Move setup.",
     TRACK_AGAIN: "Press Continue beside the list of videos.",
-    STATE_RATE: "enter their rate under Filmed at",
+    STATE_RATE: "state their rate under Filmed at",
     SAVE_NPZ: "track its video here",
 }
 

@@ -138,7 +138,7 @@ def test_a_video_that_is_not_placed_has_only_the_numbers_that_need_no_setup(stud
         if isinstance(cell, float) and not isnan(cell)
     }
     assert known == {"duration_s", "measured_s", "missing_percent", "doubtful_percent", "leaps"}
-    assert "4.mp4" not in "".join(summary.visits_text())
+    assert "4.mp4,,,middle of nose and tail,nest,,,,,,," in "".join(summary.visits_text())
     assert all(",,,cm," in line for line in "".join(summary.positions_text()).splitlines() if "4.mp4" in line)
     download = study.client.get(f"{study.urls[OTHER]}/download/csv")
     assert "x_px" in download.text and "could not be placed" in download.headers["retracker-remarks"]

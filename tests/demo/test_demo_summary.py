@@ -6,7 +6,7 @@ from shutil import copyfile
 
 import pytest
 import torch
-from test_demo_browser import address, chromium, errors, page  # noqa: F401 -- fixtures
+from test_demo_browser import address, chromium, errors, on_screen, on_server, page  # noqa: F401 -- fixtures
 
 import retracker
 from retracker.__main__ import main
@@ -154,5 +154,29 @@ def test_a_drawn_zone_is_in_the_table_whose_path_leads_back_to_the_video(page, w
     page.wait_for_selector("#summary-table td")
     headings, cells = (page.locator(f"#summary-table {kind}").all_inner_texts() for kind in ("th", "td"))
     assert cells[headings.index("time in <b>nest (s)")] == "0.750"
+    page.click("#summary-paths button")
+    page.wait_for_selector("#summary", state="hidden")
+
+
+def test_a_stray_click_adds_no_point_and_a_scale_of_zero_gets_its_reason(page, walk):  # noqa: F811
+    page.set_input_files("#file", walk)
+    page.wait_for_selector("body[data-step=review]")
+    page.click("#step-measure")
+    page.mouse.click(*on_screen(page, 100, 80))
+    page.click("#measure")
+    for x in (10, 30):
+        page.mouse.click(*on_screen(page, x, 80))
+    page.keyboard.type("0\n")
+    page.wait_for_selector("#refusal:has-text('above 0')")
+    page.keyboard.type("5\n")
+    page.wait_for_selector("#measure:has-text('Change scale')")
+    assert len(on_server(page)) == 2
+
+    # However long the notes are, the paths keep their height, and can be scrolled to.
+    page.set_viewport_size({"width": 1366, "height": 650})
+    page.click("#summary-open")
+    page.wait_for_selector("#summary-paths canvas")
+    page.evaluate("document.getElementById('summary-notes').innerHTML = '<p>A<br>note</p>'.repeat(12)")
+    assert page.locator("#summary-paths").evaluate("paths => paths.clientHeight >= paths.scrollHeight")
     page.click("#summary-paths button")
     page.wait_for_selector("#summary", state="hidden")

@@ -143,7 +143,8 @@ def test_the_command_has_the_apps_notes_on_outdated_videos_and_other_results(sta
     copyfile(folder / "tracks/ann/day 1_tracks.npz", folder / "copy.npz")
     with start(folder, detector_file=detector.with_name("other.safetensors")) as app:
         notes = table(app)["notes"]
-    assert retracker.summarise(folder).notes == notes
+    causes = [note.partition(" Press")[0] for note in notes]  # the advice differs
+    assert [note.partition(" Press")[0] for note in retracker.summarise(folder).notes] == causes
     assert "copy.npz" in notes[0] and "ann/day 1.mp4, bö/day 1.mp4 are outdated" in notes[1]
 
 
