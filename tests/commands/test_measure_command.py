@@ -62,7 +62,7 @@ def test_excel_is_told_the_encoding_of_a_unit(leg):
 def test_a_table_without_times_gets_lengths_and_a_hint(run, capsys):
     assert run("measure leg.csv --origin 0,48 --plot x") == 0
     assert "--fps adds them" in capsys.readouterr().out
-    assert list(rows_of("leg_measured.csv")[0])[7:] == ["x_px", "y_px", "path_px", "name"]
+    assert list(rows_of("leg_measured.csv")[0])[7:] == ["x_px", "y_px", "path_px", "doubtful", "name"]
 
 
 @pytest.mark.usefixtures("leg")

@@ -132,7 +132,7 @@ def test_the_setups_cut_off_is_used_and_stated(folder, cut_off, missing_percent)
     write(folder / TABLE, {"": cells})
     summary = summarise(folder, Setup(min_confidence=cut_off))
     assert summary.rows[0]["missing_percent"] == pytest.approx(missing_percent)
-    assert f"likelihood below {cut_off or 0.6} counts" in summary.notes[0]
+    assert f"likelihood below {cut_off or 0.6} counts" in summary.notes[-1]
 
 
 def test_a_corner_that_is_labelled_as_a_body_part_is_a_landmark(folder):
