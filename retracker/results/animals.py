@@ -1,7 +1,7 @@
 """The animals of a result: where two of them touch, and exchanging two that have changed places there."""
 
 from collections.abc import Iterator
-from dataclasses import fields, replace
+from dataclasses import replace
 from itertools import combinations
 from typing import Any, NamedTuple
 from unicodedata import normalize
@@ -13,8 +13,8 @@ from jaxtyping import Complex, Float, Int
 from retracker.defaults import usual_defaults
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import listed
-from retracker.media.track_files import frame_numbers, point_parts
-from retracker.types import Tracks, VideoTracks
+from retracker.media.track_files import OF_POSITIONS, frame_numbers, point_parts
+from retracker.types import VideoTracks
 
 TOUCHING = 0.25  # body lengths between the nearest points of two animals
 PAUSE = 10  # frames within one touch in which the two may be apart, or one be covered
@@ -54,9 +54,9 @@ def exchange[Result: VideoTracks](result: Result, individual: str, other: str, f
     order[own], order[others] = order[others], order[own]
 
     changes: dict[str, Any] = {}
-    for field in fields(Tracks):
-        if (values := getattr(result, field.name)) is not None:
-            changes[field.name] = torch.cat([values[:row], values[row:, order]])
+    for name in OF_POSITIONS:
+        if (values := getattr(result, name)) is not None:
+            changes[name] = torch.cat([values[:row], values[row:, order]])
     if result.keyframes is not None:
         keyframes = changes["keyframes"] = result.keyframes.clone()
         is_later = keyframes[:, 1] >= frame

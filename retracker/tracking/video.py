@@ -367,6 +367,8 @@ def _with_track(
     for field in fields(Tracks):
         if (values := getattr(mended, field.name)) is not None:
             values[rows[wins], column] = getattr(tracks, field.name)[wins, 0]
+    if mended.settled is not None:
+        mended.settled[rows[wins], column] = False
     return mended
 
 

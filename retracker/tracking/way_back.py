@@ -22,7 +22,7 @@ from retracker.media.agreement import DOUBTFUL, same_place_px
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
 from retracker.tracking.online import OnlineTracker
-from retracker.types import Tracks
+from retracker.types import Tracks, VideoTracks
 
 SPACING = 6  # frames that share a station
 REACH = 6  # earlier stations that a probe visits; about so many probes of a point are tracked at once
@@ -97,7 +97,9 @@ def keyframe_mask(rows: Int[Tensor, " K"], points: Int[Tensor, " K"], tracks: Tr
 
 
 def with_doubt[AnyTracks: Tracks](tracks: AnyTracks, confirmed: Bool[Tensor, "T N"]) -> AnyTracks:
-    """The tracks, less confident where they are visible but not confirmed."""
+    """The tracks, less confident where they are visible but not confirmed, by tracking or by a review."""
+    if isinstance(tracks, VideoTracks):
+        confirmed = confirmed | tracks.is_settled
     most = torch.where(tracks.visible & ~confirmed, DOUBTFUL, 1.0)
     return replace(tracks, confidence=tracks.confidence.minimum(most))
 

@@ -14,6 +14,7 @@ from retracker.detection.earlier import facing
 from retracker.detection.keyframes import exchanges, identified
 from retracker.detection.settings import KeyframeSettings
 from retracker.study.batch.detecting import print_jumps
+from retracker.tracking.way_back import with_doubt
 from retracker.visualize.tracks import TrackPainter
 
 # Two animals, 100 px long, side by side: they touch in rows 3 to 5.
@@ -51,6 +52,15 @@ def test_the_review_lists_where_animals_touch(result, tmp_path):
     result.save(tmp_path / "a_review.csv")
     rows = (tmp_path / "a_review.csv").read_text(encoding="utf-8").splitlines()
     assert rows[1:] == ["1,0,ann_head,13,15,animals touch: ann and bob,14,1.5"]
+
+
+def test_settled_positions_stay_with_their_tracks_in_an_exchange_and_a_check(result):
+    settled = torch.zeros_like(result.visible)
+    settled[[1, 7], 0] = True
+    exchanged = retracker.exchange(replace(result, settled=settled), "ann", "bob", 14)
+    assert exchanged.settled.nonzero().tolist() == [[1, 0], [7, 2]]
+    checked = with_doubt(exchanged, confirmed=torch.zeros_like(settled))
+    assert torch.equal(checked.confidence > 0.5, exchanged.settled)
 
 
 def test_an_absent_animal_touches_none(result):

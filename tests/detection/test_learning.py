@@ -130,6 +130,8 @@ def test_a_keyframe_wins_over_the_detector(model, detector, frames):
     result = retracker.track(model, frames[:8], detector.with_keyframes([[4, *place]], ["ann_left_foot"]))
     assert (result.tracks[4, 2].tolist(), result.confidence[4, 2]) == (place.tolist(), 1)
     assert abs(as_complex(result.tracks[5, 2].numpy()) - WALK[5, 0, 3]) < NEAR_PX
+    assert result.settled.sum() == result.settled[:, 2].sum() and result.settled[5, 2]
+    assert (result.confidence[result.settled] > 0.9).all()
 
 
 def test_a_result_has_its_individuals_and_its_keyframes_also_in_a_file(model, detector, frames, tmp_path):
@@ -142,8 +144,10 @@ def test_a_result_has_its_individuals_and_its_keyframes_also_in_a_file(model, de
 
 def test_a_correction_of_its_result_costs_no_track_and_makes_up_no_keyframe(model, frames, result):
     place = as_xy(WALK[15, 0, 3]).astype(np.float32).tolist()
+    result = replace(result, settled=torch.ones_like(result.visible))
     mended = retracker.correct(model, frames, result, "ann_left_foot", [15, *place])
     changed = (mended.tracks != result.tracks).any(-1).nonzero()
+    assert torch.equal((~mended.settled).nonzero(), changed)
     assert set(changed[:, 1].tolist()) == {2} and {15} < set(changed[:, 0].tolist()) <= set(range(11, 20))
     assert (mended.queries, mended.keyframes.tolist()) == (None, [[2, 15, *place]])
 
