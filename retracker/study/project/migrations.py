@@ -64,8 +64,8 @@ def with_earlier_answers(point: Point, entry: PointEntry) -> Point:
     if point.has_track:
         return point.with_marked_intervals()
     marked = point.track.copy()
-    for key, is_visible in (("approved", True), ("dismissed", False)):
-        frames = covered(entry.get(key, ()), len(marked))
+    for intervals, is_visible in ((entry.get("approved", ()), True), (entry.get("dismissed", ()), False)):
+        frames = covered(intervals, len(marked))
         marked["settled"][frames], marked["visible"][frames] = True, is_visible
     answered = replace(point, track=marked).with_marked_intervals().answered
     return replace(point, answered=replace(answered, seen=None))
