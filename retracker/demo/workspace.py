@@ -346,10 +346,9 @@ class Workspace:
         ]:
             with suppress(UserError):  # the list names a video that cannot be read
                 if session.is_detected:
-                    results[session], span = detected_result(session), session.work.span
-                    rows = [t - span.start for t in self._frames_of(session) if t in span]
-                    results[session].confidence[rows] = 0  # as frames without an animal, these are left out
-        proposed = propose_among(list(results.values()), count) if results else []
+                    results[session] = detected_result(session)
+        labelled = [self._frames_of(session) for session in results]
+        proposed = propose_among(list(results.values()), count, labelled) if results else []
         for session, frames in zip(results, proposed, strict=True):
             session.suggested |= set(frames)
         return sum(map(len, proposed))
