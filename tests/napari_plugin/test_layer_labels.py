@@ -2,6 +2,7 @@
 
 import json
 from math import nan
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -17,6 +18,7 @@ from napari_builtins.io import csv_to_layer_data, napari_write_points
 from retracker.media.labels import formats
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.records import Label, LabelFile, LabelFormat, LabelledVideo, Provenance
+from retracker.napari import _watch_predictions
 from retracker.napari.labels import labels_by_people, labels_of, layer_of, open_labels, skeleton_of
 from retracker.napari.predictions import watch
 
@@ -130,6 +132,16 @@ def test_another_programs_prediction_is_a_label_once_it_is_moved(options, tmp_pa
         assert [label.provenance for label in labels[1:]] == [PREDICTED, PLACED]
     layer.data[:, 2] += 1
     assert len(labels_by_people(layer, film, now=())) == 3
+
+
+@pytest.mark.parametrize(("plugin", "count"), [("napari-deeplabcut", 1), ("retracker", 1), ("napari-svg", 0)])
+def test_moves_are_noticed_from_the_start_of_either_plugin(monkeypatch, plugin, count):
+    viewer = SimpleNamespace(layers=LayerList())
+    monkeypatch.setattr("napari.current_viewer", lambda: viewer)
+    _watch_predictions(SimpleNamespace(is_disabled=lambda _: False), {plugin})
+    viewer.layers.append(layer := Points([[0, 5.0, 6]], features={"label": ["nose"], "likelihood": 0.9}))
+    layer.data[0, 1] += 1
+    assert len(labels_by_people(layer, Image(np.zeros((5, 9, 9))), now=())) == count
 
 
 def test_a_tracker_that_copies_the_likelihood_of_a_prediction_has_moved_nothing():
