@@ -45,14 +45,14 @@ causes:
 
 returns:
   method: >-
-    the command of davis on the ten videos, with gap=GAP tracking.cuts.enabled=false, and for the columns without the stage
+    the command of davis on the ten videos, with gap=GAP and the default settings, and for the columns without the stage
     with tracking.returns.enabled=false; one run each
   machine: one core of an AMD EPYC
   columns: [right / wrong, "`tiny`", without `returns`, "`dino`", without `returns`]
   rows:
-    - [covered, 47.1 / 0.7, 37.9 / 0.8, 50.7 / 1.5, 44.1 / 1.5]
-    - [shifted, 32.1 / 3.9, 0.0 / 5.2, 37.9 / 5.6, 8.2 / 4.9]
-    - ["absent: wrong", 2.4, 2.4, 1.1, 1.1]
+    - [covered, 45.9 / 0.3, 36.6 / 0.4, 49.1 / 1.5, 42.6 / 1.5]
+    - [shifted, 31.6 / 3.4, 0.0 / 4.3, 36.2 / 3.8, 8.2 / 3.1]
+    - ["absent: wrong", 1.3, 1.3, 0.8, 0.8]
 
 models:
   method: >-
