@@ -694,7 +694,7 @@ def test_a_video_keeps_its_row_while_it_is_reviewed(page):
     page.select_option("#video-order", "doubt")
     page.select_option("#video-state", "doubtful")
     press(page, "y")
-    wait(page, "#video-list li:has-text('reviewed')")
+    wait(page, "#video-list li:has-text('nothing to review')")
     assert listed_videos(page) == ["cut.mp4", "street.mp4"]
 
 

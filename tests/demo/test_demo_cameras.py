@@ -113,6 +113,16 @@ def test_a_bump_and_a_smaller_copy_change_no_number(study):
     assert numbers(study, "distance_cm") == [pytest.approx(19, rel=0.01)] * 4 + [None]
 
 
+def test_a_place_has_the_same_position_in_all_downloads_of_a_setup_without_axes(study):
+    positions = csv.DictReader(
+        study.client.get(study.table()["positions"]).text.lstrip("\ufeff").splitlines()
+    )
+    firsts = [(row["x"], row["y"]) for row in positions if (row["frame"], row["part"]) == ("0", "nose")]
+    own = next(csv.DictReader(study.client.get(f"{study.urls[BUMPED]}/download/csv").text.splitlines()))
+    places = np.array([*firsts[:OTHER], (own["x_cm"], own["y_cm"])], float)
+    np.testing.assert_allclose(places, [(14, 12)] * 5, atol=0.05)  # half a pixel
+
+
 def test_the_notes_say_where_the_setup_has_moved_and_where_it_is_lost(study):
     moved, resized, lost, empty = study.table()["notes"]
     assert "camera has moved in 2.mp4" in moved and "another size in 3.mp4" in resized

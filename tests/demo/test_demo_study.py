@@ -221,14 +221,26 @@ def test_a_video_goes_on_where_it_was_stopped_although_it_was_corrected_since(
 
 
 @pytest.mark.usefixtures("searched")
+def test_a_video_that_was_stopped_has_no_numbers_until_all_are_tracked_again(start, folder, detector):
+    def is_measured():
+        table = json.loads(app.client.post("/api/workspace/summary", json={}).text.splitlines()[-1])
+        assert retracker.summarise(folder).text == table["csv"]
+        is_named = f"left empty in {NAMES[1]}: tracking has not finished" in " ".join(table["notes"])
+        assert is_named == (table["rows"][1][table["columns"].index("duration_s")] is None)
+        return not is_named
+
+    with start(folder) as app:
+        assert not is_measured()
+        app.ask(1, "PUT", "/points/1/wrong", stretches=[[1, 2]])  # the app writes the result from here on
+        assert not is_measured()
+        app.open_detector(detector)
+        assert (app.apply(), app.states(), is_measured()) == (1, ["done", "done"], True)
+
+
+@pytest.mark.usefixtures("searched")
 def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, folder):
     with start(folder) as app:
         assert app.states() == ["done", "partly"]
-        table = json.loads(app.client.post("/api/workspace/summary", json={}).text.splitlines()[-1])
-        durations = [row[table["columns"].index("duration_s")] for row in table["rows"]]
-        assert durations[0] and durations[1] is None
-        assert f"left empty in {NAMES[1]}: tracking has not finished" in " ".join(table["notes"])
-        assert retracker.summarise(folder).text == table["csv"]
         assert app.export()[0].namelist() == [
             "ann_day_1_tracks.csv",
             "bö_day_1_tracks_incomplete.csv",
