@@ -92,7 +92,7 @@ def read_run(path: Path, method: str | None) -> Run:
 
 def _by_video[T](
     items: Mapping[str, Mapping[str, T]], combine: Callable[[list[T]], T]
-) -> dict[str, dict[str, T]]:
+) -> dict[str, Mapping[str, T]]:
     """One item for all orientations of a video. They err alike, so they are no independent samples."""
     videos: dict[str, list[Mapping[str, T]]] = {}
     for name, values in items.items():
