@@ -41,6 +41,8 @@ def study(tmp_path):
 
 
 def arrays(file, names=("tracks", "visible", "confidence", "names")):
+    if isinstance(file, Path) and file.parent.name == "shown":  # its marks are still among its confidences
+        retracker.read_tracks(file).save(file)
     with np.load(file) as stored:
         return {name: stored[name].tolist() for name in names}
 
