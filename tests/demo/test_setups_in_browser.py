@@ -278,7 +278,7 @@ def test_the_visits_are_downloaded_although_another_tab_has_opened_the_table(tab
         one.show(0)
         one.open_table()
     tab.page.bring_to_front()
-    assert len(tab.download("#summary-visits").read_text().splitlines()) == 1 + 4
+    assert len(tab.download("#summary-visits").read_text().splitlines()) == 1 + 5
 
 
 @pytest.mark.parametrize("where", ["table", "video"])
