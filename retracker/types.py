@@ -364,6 +364,7 @@ class VideoTracks(Tracks):
     """
 
     size: tuple[int, int] | None = None  # height and width of the video; None: not known
+    pixel_aspect: float = 1.0  # a pixel's width by its height; 1 also if it is not known
     fps: float | None = None  # at which the frames were taken; None: not known
     playback_fps: float | None = None  # at which they are played, as in slow motion; None: the same
     times: Float[Tensor, " T"] | None = None  # float64 s, when each frame was taken; None: not known

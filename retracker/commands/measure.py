@@ -3,6 +3,7 @@
 import re
 from argparse import Namespace
 from collections.abc import Sequence
+from dataclasses import replace
 from math import inf
 from pathlib import Path
 
@@ -32,7 +33,8 @@ FRAMES = r"\s*(\d{1,15})\s*(?:[-–]\s*(\d{1,15})\s*)?"  # 10-20, or 10 for one
 
 def run(args: Namespace) -> None:
     """Measure a folder or a file. Raises ValueError for a user's mistake."""
-    shell.refuse((not 0 < args.pixel_aspect < inf, "--pixel-aspect: expected a positive ratio"))
+    if args.pixel_aspect is not None and not 0 < args.pixel_aspect < inf:
+        raise ValueError("--pixel-aspect: expected a positive ratio")
     if args.tracks.is_dir():
         _measure_study(args)
     else:
@@ -41,17 +43,18 @@ def run(args: Namespace) -> None:
 
 def _measure_study(args: Namespace) -> None:
     """Write ``<folder>_summary.csv``, and perhaps the tables of positions and of visits."""
+    pixel_aspect = args.pixel_aspect or 1.0
     shell.refuse(
         *((True, f"{option}: is for one file of tracks") for option in given_options(args, OF_A_FILE)),
         (args.against != TIME, "--against: is for one file of tracks"),
         ((args.x_axis or args.flip_y) and not args.origin, "for a folder, other axes need --origin"),
-        (args.pixel_aspect != 1 and not args.scale, "for a folder, --pixel-aspect needs --scale"),
+        (pixel_aspect != 1 and not args.scale, "for a folder, --pixel-aspect needs --scale"),
     )
     shell.check_folder("--out", args.out)
     explain_x_axis(args)
     setup = Setup(
-        scale=scale_of(args, args.pixel_aspect) if args.scale else None,
-        axes=axes_of(args, height=0, pixel_aspect=args.pixel_aspect) if args.origin else None,
+        scale=scale_of(args, pixel_aspect) if args.scale else None,
+        axes=axes_of(args, height=0, pixel_aspect=pixel_aspect) if args.origin else None,
         fps=args.fps,
         smoothing=args.smoothing,
         min_confidence=args.min_confidence,
@@ -95,7 +98,8 @@ def _measure_file(args: Namespace) -> None:
     result = read_dense_tracks(args.tracks)
     if result.size is None and args.origin is None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
-    measurement = measured(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps, distances=distances)
+    result = replace(result, pixel_aspect=args.pixel_aspect or result.pixel_aspect)
+    measurement = measured(args, result, wrong=wrong, fps=args.fps, distances=distances)
     explain_x_axis(args)
     if rate := replaced_rate(result, args.fps):
         say(f"--fps replaces the times in {args.tracks}, which are those of {rate:.5g} frames/s")

@@ -61,6 +61,7 @@ def result_arrays(
     names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
     names += ["playback_fps", "keyframes", "individuals", "predicted", "settled"]
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
+    arrays["pixel_aspect"] = None if result.pixel_aspect == 1 else result.pixel_aspect
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
     arrays = {
@@ -205,6 +206,15 @@ def stored_frame_size(path: str | Path) -> tuple[int, int] | None:
     return None
 
 
+def stored_pixel_aspect(path: str | Path) -> float:
+    """The shape of a pixel that the .npz of a result states; 1 for any other file."""
+    with suppress(OSError, ValueError, TypeError):
+        if is_npz(path):
+            with open_npz(path, "tracks") as stored:
+                return _read_pixel_aspect(stored)
+    return 1.0
+
+
 def read_track_file(path: str | Path) -> VideoTracks:
     """Read an .npz or a .csv of tracks, or an .npz of labels; ``retracker.read_tracks`` has the details."""
     file = existing_file(path)
@@ -285,6 +295,7 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     if "size" in archive:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
+    known["pixel_aspect"] = _read_pixel_aspect(archive)
     known["keyframes"] = _read_keyframes(archive, tracks.shape[1])
     known["predicted"] = read_predicted(archive)
     known["edges"] = read_edges(archive)
@@ -293,6 +304,13 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     known["settled"] = _read_settled(archive, visible)
     result = VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known)
     return fill_gaps(result if version_of(archive) >= WITH_SETTLED else _with_earlier_marks(result))
+
+
+def _read_pixel_aspect(archive: Mapping[str, np.ndarray]) -> float:
+    aspect = float(archive["pixel_aspect"]) if "pixel_aspect" in archive else 1.0
+    if not 0 < aspect < np.inf:
+        raise ValueError(f"pixel_aspect: expected a positive ratio, got {aspect:g}")
+    return aspect
 
 
 def _read_settled(

@@ -31,6 +31,8 @@ class TrackResult(VideoTracks):
         reason: Why a point is not visible, (T, N), as values of ``Reason``. Of the file formats, only .npz
             stores it.
         size: Height and width of the video.
+        pixel_aspect: The width of its pixels divided by their height. It is 1 for a file that does not
+            store it, such as a .csv.
         fps: The rate at which the tracked frames were taken.
         playback_fps: The rate at which they are played, if that is another, as in slow motion and time-lapse.
         times: When each frame was taken, in seconds, (T,).
@@ -105,7 +107,8 @@ class SparseResult(SparseTracks):
         confidence: The probability that it is visible and its position correct, (M,).
         reason: Why it is not visible, (M,), as values of ``Reason``. Only .npz stores it.
         queries: Where each point began, as rows (t, x, y), (N, 3). Only .npz stores them.
-        video: The ``size``, ``fps``, ``times``, ``frames`` and ``cuts``, as a ``TrackResult`` has them.
+        video: The ``size``, ``pixel_aspect``, ``fps``, ``times``, ``frames`` and ``cuts``, as a
+            ``TrackResult`` has them.
     """
 
     def __repr__(self) -> str:

@@ -58,6 +58,8 @@ def save_result(
     if video is not None:
         source = source_of(video_of(result), video)
         result = with_video(result, size=source.size())
+        if video_of(result).pixel_aspect == 1:  # its file may not have stored it
+            result = with_video(result, pixel_aspect=float(source.pixel_aspect))
     video_name = str(video) if isinstance(video, str | Path) else ""
     for path in map(Path, paths):
         kind = _format_of(path)

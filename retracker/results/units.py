@@ -39,7 +39,7 @@ class Scale:
     Attributes:
         unit_per_px: The height of a pixel.
         unit: One of px, µm, mm, cm, m, km, in and ft.
-        pixel_aspect: The width of a pixel divided by its height.
+        pixel_aspect: The width of a pixel divided by its height. If it is 1, ``measure`` uses the result's.
         ends: The two positions (x, y) between which it was measured, if these are known.
     """
 
@@ -64,6 +64,19 @@ class Scale:
             raise ValueError(f"scale: expected two places that are at least 1 px apart, got {distance:g} px")
         ends = tuple((float(xy[0]), float(xy[1])) for xy in (start, end))
         return Scale(unit_per_px=length / distance, unit=unit, pixel_aspect=pixel_aspect, ends=ends)
+
+
+def fitted_scale(scale: Scale, pixel_aspect: float) -> Scale:
+    """The scale for pixels of another shape. The length between its ends stays, or else a pixel's height."""
+    if scale.pixel_aspect != pixel_aspect and scale.ends is not None:
+        return Scale.between(scale.ends[0], scale.ends[1], length_of(scale), scale.unit, pixel_aspect)
+    return replace(scale, pixel_aspect=pixel_aspect)
+
+
+def length_of(scale: Scale) -> float:
+    """Find the length between the ends of a scale, as it was typed."""
+    (x0, y0), (x1, y1) = scale.ends or ((0, 0), (0, 1))
+    return float(f"{scale.unit_per_px * hypot((x1 - x0) * scale.pixel_aspect, y1 - y0):.14g}")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -92,7 +105,10 @@ class Axes:
     def through(
         origin: Sequence[float], towards: Sequence[float], pixel_aspect: float = 1.0, *, flip_y: bool = False
     ) -> Axes:
-        """Make the axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels."""
+        """Make the axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels.
+
+        If the pixels are not square, pass the ``pixel_aspect`` of the result.
+        """
         right = (towards[0] - origin[0]) * pixel_aspect
         up = origin[1] - towards[1]
         if hypot(right, up) < 1:
@@ -224,6 +240,8 @@ def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
 ) -> Motion:
     """Convert tracks to physical units; ``retracker.measure`` describes the arguments."""
     scale = scale or Scale(unit_per_px=1.0, unit="px")
+    if scale.pixel_aspect == 1:
+        scale = fitted_scale(scale, result.pixel_aspect)
     result = _without_stretches(with_fixed_points(with_times(result, fps), fixed or {}), wrong)
     references = [point_index(result, name) for name in fixed or {}]
     if axes is None:

@@ -90,6 +90,7 @@ class Clip:
         times = torch.tensor(self.times[: self.num_frames], dtype=torch.float64)
         return {
             "size": self.size,
+            "pixel_aspect": float(source.pixel_aspect),
             "fps": source.fps,
             "playback_fps": None if source.fps in (None, source.playback_fps) else source.playback_fps,
             "times": None if times.isnan().any() else times,

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 import torch
 from packed_points import unpacked
+from wide_video import write_wide_video
 
 from retracker.demo.downloads import FORMATS, write_download
 from retracker.demo.worker import Worker
@@ -190,6 +191,12 @@ def test_downloads_hold_what_the_page_shows(page, clip):
         assert npz.tracks[t, n].tolist() == table.tracks[t, n].tolist() == [x, y]
         assert (drawn[t, :, y, x] - colours[n]).abs().max() < 40, (t, n)  # H.264 subsamples colours
     assert (drawn[2].float() - plain[2]).abs().mean() < 3  # no point is known there
+
+
+def test_downloaded_tracks_keep_the_shape_of_their_pixels(open_page, tmp_path):
+    page = open_page(write_wide_video(tmp_path / "wide.mp4"))
+    page.add(1, [20, 20])
+    assert page.tracks().pixel_aspect == 2
 
 
 def test_downloads_hold_the_chosen_frames_only(page):

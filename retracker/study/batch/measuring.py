@@ -57,20 +57,20 @@ def check_angles(args: Options, names: tuple[str, ...] | None, num_points: int) 
         angle_points(untracked, tables.parse_names(text))
 
 
-def motion_for(kind: str, args: Options, result: VideoTracks, pixel_aspect: float) -> Measurement | None:
+def motion_for(kind: str, args: Options, result: VideoTracks) -> Measurement | None:
     """What the options add to a format of ``retracker track``: columns to a table, angles to a video."""
     if (kind == "csv" and given_options(args)) or (kind == "mp4" and (args.angle or args.fixed)):
-        return measured(args, result, pixel_aspect)
+        return measured(args, result)
     return None
 
 
-def measured(args: Options, result: VideoTracks, pixel_aspect: float, **more: Any) -> Measurement:
+def measured(args: Options, result: VideoTracks, **more: Any) -> Measurement:
     """Measure by the options that both commands have, and by ``more`` arguments of ``measure``."""
     fixed = parse_fixed(args.fixed)
     _check_origin(args, with_fixed_points(result, fixed))
-    axes = axes_of(args, result.size[0] if result.size else 0, pixel_aspect)
+    axes = axes_of(args, result.size[0] if result.size else 0, result.pixel_aspect)
     angles = [tables.parse_names(text) for text in args.angle]
-    scale = scale_of(args, pixel_aspect)
+    scale = scale_of(args, result.pixel_aspect)
     return measure(result, scale, axes=axes, smoothing=args.smoothing, angles=angles, fixed=fixed, **more)
 
 

@@ -11,7 +11,7 @@ from retracker.host import STOPPED
 from retracker.media.files import SavedBeside
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
-from retracker.media.sparse_tracks import SparseTracks
+from retracker.media.sparse_tracks import SparseTracks, with_video
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
 from retracker.media.tracked_images import write_index
 from retracker.progress import Stage, with_progress
@@ -122,9 +122,10 @@ def write_format(
     progress: Progress = silently,
 ) -> None:
     """Write one file, with the options that concern its format."""
+    result = with_video(result, pixel_aspect=float(source.pixel_aspect))  # an earlier file lacks it
     result, motion, remark = as_stored(result, kind), None, ""
     if isinstance(result, VideoTracks):
-        motion = measuring.motion_for(kind, args, result, float(source.pixel_aspect))
+        motion = measuring.motion_for(kind, args, result)
     if isinstance(result, VideoTracks) and TRACK_FORMATS[kind].only_confident:
         threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
         result = only_confident(result, threshold)

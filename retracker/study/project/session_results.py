@@ -50,6 +50,7 @@ def result_of(
         confidence=torch.from_numpy(np.where(known, tracks["confidence"][span], np.float32(0))),
         settled=torch.from_numpy(settled) if settled.any() else None,
         size=clip.size,
+        pixel_aspect=float(clip.pixel_aspect),
         fps=fps,
         playback_fps=None if fps in (None, clip.fps) else clip.fps,
         times=_capture_times(session, span),

@@ -212,6 +212,7 @@ def _tracks_of(
         visible=torch.from_numpy(visible),
         confidence=CONFIDENCE * torch.from_numpy(visible),
         size=size,
+        pixel_aspect=float(info.pixel_aspect) if info else 1.0,
         fps=info.capture_fps if info else None,
         names=tuple(map(point_name, individuals, parts, strict=True)) if are_several(individuals) else parts,
         individuals=individuals,

@@ -2,11 +2,10 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from math import hypot
 from os import PathLike
 
 from retracker.media.timing import check_fps
-from retracker.results.units import Axes, Scale, checked_smoothing
+from retracker.results.units import Axes, Scale, checked_smoothing, fitted_scale
 from retracker.study.setup.placements import IDENTITY, UNPLACED, Finding, Placement, Similarity
 from retracker.study.setup.rules import (
     Rest,
@@ -142,16 +141,7 @@ def in_pixels(pixel_aspect: float) -> Scale:
 
 def with_pixel_aspect(setup: Setup, pixel_aspect: float) -> Setup:
     """Fit a project's setup to the pixels of a video, whose shape an older project does not know."""
-    scale = setup.scale or in_pixels(pixel_aspect)
-    if scale.pixel_aspect != pixel_aspect and scale.ends is not None:
-        scale = Scale.between(scale.ends[0], scale.ends[1], length_of(scale), scale.unit, pixel_aspect)
-    return replace(setup, scale=replace(scale, pixel_aspect=pixel_aspect))
-
-
-def length_of(scale: Scale) -> float:
-    """Find the length between the ends of a scale, as it was typed."""
-    (x0, y0), (x1, y1) = scale.ends or ((0, 0), (0, 1))
-    return float(f"{scale.unit_per_px * hypot((x1 - x0) * scale.pixel_aspect, y1 - y0):.14g}")
+    return replace(setup, scale=fitted_scale(setup.scale or in_pixels(pixel_aspect), pixel_aspect))
 
 
 def has_unit(setup: Setup) -> bool:

@@ -185,9 +185,7 @@ class StudyTable:
 
 def setup_of(video: Video, setups: TableSetups) -> PlacedSetup:
     """Place the setup in a video that can be measured. Raises ValueError for another, or OSError."""
-    if isinstance(video, VideoTracks):
-        return setups.of(None)
-    if video.result is None:
+    if isinstance(video, StudyVideo) and video.result is None:
         raise ValueError(video.failure or "not tracked")
     return setups.of(video)
 

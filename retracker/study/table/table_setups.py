@@ -10,6 +10,7 @@ from typing import NamedTuple
 from retracker.media.cropping import crop_of, with_frame_size
 from retracker.media.files import folded
 from retracker.media.folders import is_video
+from retracker.media.track_files import stored_pixel_aspect
 from retracker.media.video import probe
 from retracker.study.project.migrations import with_background
 from retracker.study.project.records import Chosen
@@ -31,6 +32,7 @@ from retracker.study.setup.setups import (
     without,
 )
 from retracker.study.table.study_videos import StudyVideo
+from retracker.types import VideoTracks
 
 PLACING = Path(HIDDEN, "placing")  # beside the results
 
@@ -96,9 +98,10 @@ class TableSetups:
         self.assumed_video = names[usual]
         return self._placer.drawn_on(stated, usual)
 
-    def of(self, video: StudyVideo | None) -> PlacedSetup:
-        """None stands for tracks that are in memory. Raises ValueError or OSError."""
-        frames = _frames_of(video) if video else Frames()
+    def of(self, given: StudyVideo | VideoTracks) -> PlacedSetup:
+        """Raises ValueError or OSError."""
+        video = given if isinstance(given, StudyVideo) else None
+        frames = _frames_of(given)
         frames = frames._replace(chosen=video.record.chosen) if video and video.record else frames
         is_confirmed = video is not None and video.name in self._confirmed
         stated = without(self.stated, OF_ITS_VIDEO)
@@ -164,7 +167,9 @@ def _confirmed_names(confirmed: Collection[str] | bool, names: list[str]) -> set
     return chosen
 
 
-def _frames_of(video: StudyVideo) -> Frames:
+def _frames_of(video: StudyVideo | VideoTracks) -> Frames:
+    if isinstance(video, VideoTracks):
+        return Frames(pixel_aspect=video.pixel_aspect)
     file = _file_of(video)
     facts = video.record and video.record.video
     if facts and facts.pixel_aspect:
@@ -173,7 +178,8 @@ def _frames_of(video: StudyVideo) -> Frames:
         if file is not None:
             info = probe(file)
             return Frames(file, info.height, float(info.pixel_aspect))
-    return Frames(None, facts.height if facts else None)
+    pixel_aspect = stored_pixel_aspect(video.result) if video.result else 1.0
+    return Frames(None, facts.height if facts else None, pixel_aspect)
 
 
 def _file_of(video: StudyVideo) -> Path | None:
