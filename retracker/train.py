@@ -8,7 +8,6 @@ last two, resume=auto continues from the newest checkpoint.
 import sys
 
 from retracker.__main__ import main as run_command_line
-from retracker.detection.run import Listener
 
 if __name__ == "__main__":  # checks the arguments before the imports below, which take seconds
     sys.exit(run_command_line(["train", *sys.argv[1:]]))
@@ -58,6 +57,7 @@ from retracker.configuration import (
 from retracker.data.availability import idle_samplers
 from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
+from retracker.detection.run import Listener
 from retracker.devices import num_devices, uses_gpu
 from retracker.heartbeat import heartbeat, note_phase
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
