@@ -633,8 +633,8 @@ def test_a_second_h_does_not_undo_the_last_answer(page):
 def test_the_last_questions_do_not_wait_for_a_correction_to_spread(page):
     page.route("**/spread", lambda route: route.fulfill(json={}))
     page.click("#stage")
-    for part in ("ear", "tail"):
-        wait(page, f"#task:has-text('{part} belongs')")
+    for part, t in (("ear", 1), ("tail", 5), ("tail", 4)):  # the tail jumps, so both sides are asked about
+        wait(page, f'#stage[data-frame="{t}"]', f"#task:has-text('{part} belongs')")
         press(page, "y")
     wait(page, "#task:has-text('nose belongs')", "#track:has-text('Spreading')")
 
