@@ -56,7 +56,7 @@ def make_study(folder: Path, args: argparse.Namespace, num_videos: int) -> None:
         os.link(original, video)
         os.link(args.out / f"{args.video.stem}_tracks.npz", results.folder / f"{n}_tracks.npz")
         record["source"] = stored_name(results.folder, str(video))
-        record["files"]["npz"]["contents"]["run"] = results.run_of(video, (), None)
+        record["files"]["npz"]["contents"]["run"] = results.run_of(video, None)
         write_text(record_of(results.folder, str(n)), json.dumps(record))
     results.close()
 

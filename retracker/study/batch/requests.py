@@ -43,10 +43,10 @@ class RunFacts(NamedTuple):
     weights: object
     options: dict[str, object]
 
-    def for_video(self, video: list[str], keyframes: Sequence[Sequence[float]]) -> RunFacts:
-        """Those of the same detector with another video and its keyframes."""
+    def for_video(self, video: list[str]) -> RunFacts:
+        """Those of the same detector with another video."""
         assert isinstance(self.queries, detecting.DetectorFacts)
-        return self._replace(video=video, queries=self.queries._replace(keyframes=keyframes))
+        return self._replace(video=video, queries=self.queries._replace(keyframes=[]))
 
     def digest(self) -> str:
         return hashlib.sha256(json.dumps(self, sort_keys=True, default=str).encode()).hexdigest()[:24]

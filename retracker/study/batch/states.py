@@ -17,7 +17,7 @@ from retracker.detection.detector import Detector, read_outline
 from retracker.media.files import replacing, write_text
 from retracker.study.batch.options import TrackOptions
 from retracker.study.batch.requests import RunFacts, run_facts, video_facts
-from retracker.study.project.listing import KeyframeRows, WorkDone
+from retracker.study.project.listing import WorkDone
 from retracker.study.project.project_file import DETECTOR
 from retracker.study.results.output_names import HIDDEN
 from retracker.study.results.result_folder import ResultFolder, Stamp, stamp_of
@@ -44,7 +44,7 @@ class ResultStates(ResultFolder):
         super().__init__(folder)
         self.detector_file = folder / DETECTOR
         self._options = TrackOptions(out=folder, save="npz", ckpt=ckpt, device=device)
-        self._run_of: Callable[[tuple[str, ...], KeyframeRows], str] | None = None
+        self._run_of: Callable[[tuple[str, ...]], str] | None = None
         self._hashing = ThreadPoolExecutor(max_workers=1, thread_name_prefix="hashing")
         self._fingerprints: dict[tuple[Path, Stamp, str], Future[list[str]]] = {}
 
@@ -82,10 +82,10 @@ class ResultStates(ResultFolder):
         return run_facts(args, shell.load_model(args.ckpt, "cpu"), [], detector, Names(detector.names))
 
     def _compare_with(self, facts: RunFacts) -> None:
-        self._run_of = cache(lambda video, keyframes: facts.for_video(list(video), keyframes).digest())
+        self._run_of = cache(lambda video: facts.for_video(list(video)).digest())
 
-    def run_of(self, video: Path, keyframes: KeyframeRows, deadline: float | None) -> str | None:
-        """Tell which run the batch would make; None without a detector, or if the video is gone.
+    def run_of(self, video: Path, deadline: float | None) -> str | None:
+        """Tell the batch's run without keyframes; None without a detector, or if the video is gone.
 
         Raises TimeoutError if the video has not been hashed by the deadline, a time of ``monotonic``.
         """
@@ -99,7 +99,7 @@ class ResultStates(ResultFolder):
         future = self._fingerprints[key]
         if future.exception(deadline and max(0, deadline - time.monotonic())):
             return None
-        return self._run_of(tuple(future.result()), keyframes)
+        return self._run_of(tuple(future.result()))
 
     def state_of(self, video: Path, done: WorkDone, deadline: float | None = None) -> State:
         """Tell a video's state as of the last scan."""
@@ -115,7 +115,7 @@ class ResultStates(ResultFolder):
             if done.result == result.identity and done.detected < 1:  # as when its points were removed
                 return State.PARTLY if done.detected else State.UNTRACKED
             if result.contents.is_finished:
-                is_present = self.run_of(video, (), deadline) in (None, result.origin)
+                is_present = self.run_of(video, deadline) in (None, result.origin)
                 return State.DONE if is_present else State.OUTDATED
         is_inherited = result is not None and not result.is_detected and not done.has_points
         if done.detected == 1 or done.is_clicked or is_inherited:
@@ -124,5 +124,5 @@ class ResultStates(ResultFolder):
             in_file = result is None or result.is_finished
             is_finished = in_file if done.is_finished is None or is_inherited else done.is_finished
             return State.DONE if is_finished else State.PARTLY
-        is_begun = self.journals and self.run_of(video, (), deadline) in self.journals
+        is_begun = self.journals and self.run_of(video, deadline) in self.journals
         return State.PARTLY if result or done.detected or is_begun else State.UNTRACKED
