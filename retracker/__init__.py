@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from retracker.media.labels.reading import read_labels
     from retracker.media.labels.records import Label, Provenance, StoredVideo
     from retracker.media.stills import Stills
+    from retracker.media.units import Axes, Scale
     from retracker.results import SparseResult, TrackResult, read_tracks
     from retracker.results.animals import exchange
     from retracker.results.measuring import measure
     from retracker.results.review import doubtful_stretches
-    from retracker.results.units import Axes, Scale
     from retracker.stages.config import TrackingConfig
     from retracker.stages.positions import FrameStages
     from retracker.study.setup.rules import Rest, Trial
@@ -95,7 +95,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 # Where each public name is defined; imported on first use, so that one module does not load all others.
 _HOMES = MappingProxyType(
     {
-        "Axes": "retracker.results.units",
+        "Axes": "retracker.media.units",
         "BatchTracker": "retracker.tracking.several",
         "Circle": "retracker.study.setup.zones",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
@@ -114,7 +114,7 @@ _HOMES = MappingProxyType(
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
         "Rest": "retracker.study.setup.rules",
-        "Scale": "retracker.results.units",
+        "Scale": "retracker.media.units",
         "Setup": "retracker.study.setup.setups",
         "SparseResult": "retracker.results",
         "Stills": "retracker.media.stills",

@@ -8,15 +8,15 @@ from math import inf
 from pathlib import Path
 
 from retracker import shell
-from retracker.results import read_dense_tracks
-from retracker.results.doubtful_values import settled_fit
-from retracker.results.fitting import TIME, Fit, plotted_indices
-from retracker.results.measuring import Measurement
-from retracker.results.units import (
+from retracker.media.fitting import TIME, Fit, plotted_indices
+from retracker.media.units import (
     Stretch,
     check_quantity,
     replaced_rate,
 )
+from retracker.results import read_dense_tracks
+from retracker.results.doubtful_values import settled_fit
+from retracker.results.measuring import Measurement
 from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.measuring import axes_of, explain_x_axis, given_options, measured, scale_of

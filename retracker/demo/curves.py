@@ -8,10 +8,10 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
+from retracker.media.fitting import TIME, Fit
+from retracker.media.units import OF_GROUPS
 from retracker.results.doubtful_values import doubtful_values
-from retracker.results.fitting import TIME, Fit
 from retracker.results.measuring import Measurement
-from retracker.results.units import OF_GROUPS
 
 FIT_STEPS = 100  # of a drawn curve
 

@@ -14,6 +14,7 @@ import torch
 from retracker.demo.completeness import missing_tracks, unlearnt_points
 from retracker.demo.curves import FitChoice
 from retracker.demo.workspace import Workspace
+from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import Edges, listed
 from retracker.media.resizing import with_square_pixels
@@ -27,9 +28,7 @@ from retracker.media.track_formats import (
 )
 from retracker.media.video_writer import FOR_WATCHING, VideoWriter
 from retracker.results import TrackResult
-from retracker.results.angles import AnglePainter
 from retracker.results.doubtful_values import table_columns
-from retracker.results.fitting import TIME
 from retracker.results.measuring import Measurement, measure
 from retracker.results.review import write_stretches
 from retracker.study.batch.states import State
@@ -40,6 +39,7 @@ from retracker.study.project.scheme import Scheme
 from retracker.study.project.session import Session, Work
 from retracker.study.project.session_results import result_of, tracked_result
 from retracker.study.setup.setups import IN_PIXELS, Setup, in_pixels, stated_in, with_default_axes, without
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 # Downloads, the most common first.

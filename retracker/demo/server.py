@@ -61,6 +61,7 @@ from retracker.demo.summary import SummaryRoutes
 from retracker.demo.uploads import MAX_STEM, file_stem, with_suffix
 from retracker.demo.worker import Worker
 from retracker.demo.workspace import Workspace
+from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
@@ -69,7 +70,6 @@ from retracker.media.labels.formats.project import PROJECT, SUFFIX, project_file
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_dense_tracks
-from retracker.results.fitting import TIME
 from retracker.study.batch.states import ResultStates
 from retracker.study.errors import Conflict, NotFound, UserError, naming
 from retracker.study.project.clips import SessionClip, jpeg_of, open_clip

@@ -5,9 +5,9 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.results.fitting import TIME, Fit, curves_of, fit_curve
+from retracker.media.fitting import TIME, Fit, curves_of, fit_curve
+from retracker.media.units import OF_GROUPS, QUANTITIES, Motion, point_index
 from retracker.results.review import doubtful_mask
-from retracker.results.units import OF_GROUPS, QUANTITIES, Motion, point_index
 
 ORDERS = QUANTITIES | {"angular_velocity": 1}  # of the derivatives
 

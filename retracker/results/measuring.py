@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from retracker.defaults import usual_defaults
+from retracker.media import units
+from retracker.media.fitting import Fit, subject_index
 from retracker.media.track_files import write_tracks_csv
-from retracker.results import units
+from retracker.media.units import Axes, Motion, PointName, Scale, Stretch
 from retracker.results.doubtful_values import settled_fit, table_columns
-from retracker.results.fitting import Fit, subject_index
 from retracker.results.rendering import draw_result
-from retracker.results.units import Axes, Motion, PointName, Scale, Stretch
 from retracker.types import VideoTracks
 from retracker.visualize.inline import Inline, to_file_or_inline
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import torch
 
+from retracker.media.fitting import TIME, Fit, curves_of, plotted_indices
+from retracker.media.units import OF_GROUPS, QUANTITIES, Motion, PointName
 from retracker.results.doubtful_values import doubtful_values
-from retracker.results.fitting import TIME, Fit, curves_of, plotted_indices
-from retracker.results.units import OF_GROUPS, QUANTITIES, Motion, PointName
 from retracker.visualize.curves import FittedLine, TimePanel, write_time_plot
 
 FIT_STEPS = 100  # of a drawn curve

@@ -18,8 +18,8 @@ from retracker.media.sources import FrameSource
 from retracker.media.sparse_tracks import SparseTracks, video_of
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
+from retracker.media.units import Motion
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
-from retracker.results.angles import AnglePainter
 from retracker.results.tracked_frames import (
     Progress,
     are_stills,
@@ -30,8 +30,8 @@ from retracker.results.tracked_frames import (
     source_of,
     uneven_times,
 )
-from retracker.results.units import Motion
 from retracker.types import VideoTracks
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.inline import Inline, to_file_or_inline
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, spread_evenly
 from retracker.visualize.spacetime import SpaceTime

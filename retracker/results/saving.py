@@ -22,8 +22,8 @@ from retracker.media.track_formats import (
     write_tracks,
 )
 from retracker.media.tracked_images import absolute
+from retracker.media.units import Motion
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
-from retracker.results.angles import AnglePainter
 from retracker.results.colmap import write_colmap
 from retracker.results.doubtful_values import table_columns
 from retracker.results.rendering import Overlay
@@ -38,8 +38,8 @@ from retracker.results.tracked_frames import (
     source_of,
     uneven_times,
 )
-from retracker.results.units import Motion
 from retracker.types import VideoTracks
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.drawing import rainbow
 from retracker.visualize.sparse import SparsePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
 from retracker.demo.downloads import measure_points
-from retracker.results.units import UNITS, Axes, Scale
+from retracker.media.units import UNITS, Axes, Scale
 from retracker.study.errors import UserError
 from retracker.study.project.clips import open_clip
 from retracker.study.project.labelling import HIDDEN, label

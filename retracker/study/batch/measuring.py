@@ -8,9 +8,7 @@ from typing import Any
 import torch
 
 from retracker import shell
-from retracker.options import USE_A_POINT
-from retracker.results.measuring import Measurement, measure
-from retracker.results.units import (
+from retracker.media.units import (
     Axes,
     Scale,
     angle_points,
@@ -18,6 +16,8 @@ from retracker.results.units import (
     point_index,
     with_fixed_points,
 )
+from retracker.options import USE_A_POINT
+from retracker.results.measuring import Measurement, measure
 from retracker.shell import say
 from retracker.study.batch import tables
 from retracker.study.batch.options import TrackOptions

@@ -19,8 +19,8 @@ from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource, Window
 from retracker.media.text_tables import expected
 from retracker.media.track_files import holds_tracks, is_npz
+from retracker.media.units import Scale
 from retracker.results.tracked_frames import check_size
-from retracker.results.units import Scale
 from retracker.shell import parse_numbers, say
 
 POSITION = ("x", "y")

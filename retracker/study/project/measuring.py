@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from retracker.results.units import Axes
+from retracker.media.units import Axes
 from retracker.study.errors import UserError
 from retracker.study.setup.entries import setup_from
 from retracker.study.setup.setups import Setup

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from math import inf
 from typing import Any, NamedTuple
 
-from retracker.results.units import Axes, Scale, length_of
+from retracker.media.units import Axes, Scale, length_of
 from retracker.study.setup.backgrounds import decoded
 from retracker.study.setup.rules import Rest, Trial
 from retracker.study.setup.setups import NO_SETUP, Setup

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from os import PathLike
 
 from retracker.media.timing import check_fps
-from retracker.results.units import Axes, Scale, checked_smoothing, fitted_scale
+from retracker.media.units import Axes, Scale, checked_smoothing, fitted_scale
 from retracker.study.setup.placements import IDENTITY, UNPLACED, Finding, Placement, Similarity
 from retracker.study.setup.rules import (
     Rest,

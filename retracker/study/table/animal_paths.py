@@ -8,8 +8,8 @@ from unicodedata import normalize
 import numpy as np
 from jaxtyping import Bool, Float, Int
 
+from retracker.media.units import default_smoothing
 from retracker.results.review import given_positions
-from retracker.results.units import default_smoothing
 from retracker.study.table import bodies, paths
 from retracker.study.table.identities import Identities
 from retracker.study.table.recordings import Recording

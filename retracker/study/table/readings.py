@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from retracker.results.fitting import TOLERANCE
+from retracker.media.fitting import TOLERANCE
 from retracker.study.table.animal_paths import AnimalPath, animal_paths
 from retracker.study.table.bodies import Body, body_in
 from retracker.study.table.identities import Identities, identities_in

@@ -11,9 +11,9 @@ from jaxtyping import Bool, Complex, Float
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import listed
 from retracker.media.track_files import evenly_spaced, frame_numbers, point_parts
+from retracker.media.units import Scale, point_index, replaced_rate, with_times
 from retracker.results.review import doubtful_mask
 from retracker.results.tracked_frames import are_stills
-from retracker.results.units import Scale, point_index, replaced_rate, with_times
 from retracker.study.project.records import Chosen
 from retracker.study.setup.placements import EndBump
 from retracker.study.setup.rules import Trial

@@ -11,7 +11,7 @@ from jaxtyping import Bool, Float, Int
 
 from retracker.media.text_tables import escape_formula
 from retracker.media.track_files import frame_numbers, point_parts
-from retracker.results.units import Axes, in_axes
+from retracker.media.units import Axes, in_axes
 from retracker.study.setup.setups import has_unit
 from retracker.study.table import paths
 from retracker.study.table.animal_paths import AnimalPath

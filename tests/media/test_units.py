@@ -7,8 +7,8 @@ import pytest
 import torch
 from scipy.signal import savgol_filter
 
+from retracker.media.units import Axes, Scale, measure
 from retracker.results import TrackResult
-from retracker.results.units import Axes, Scale, measure
 
 HEIGHT, METRES = 100, Scale(unit_per_px=1.0, unit="m")
 

@@ -11,7 +11,7 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.results.units import (
+from retracker.media.units import (
     DISTANCE,
     OF_ANGLES,
     OF_GROUPS,

@@ -9,7 +9,7 @@ from matplotlib.figure import Figure
 
 import retracker
 from retracker import Axes, Scale
-from retracker.results.fitting import Coefficient
+from retracker.media.fitting import Coefficient
 
 METRES = Scale(unit_per_px=0.01, unit="m")
 TIME = torch.arange(20) / 10

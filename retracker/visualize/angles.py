@@ -7,7 +7,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.media.layout import as_frame
-from retracker.results.units import Motion
+from retracker.media.units import Motion
 from retracker.visualize.drawing import Layer, Picture, mark_size, text
 from retracker.visualize.tracks import SMALLEST_TEXT, TrackPainter
 

@@ -13,8 +13,8 @@ import torch.nn.functional as F
 from jaxtyping import Float, Int
 from torch import Tensor
 
+from retracker.media.kinematics import derivative, direction, joint_angle, path_length
 from retracker.media.timing import check_fps
-from retracker.results.kinematics import derivative, direction, joint_angle, path_length
 from retracker.types import VideoTracks
 
 UNITS = ("px", "µm", "mm", "cm", "m", "km", "in", "ft")
