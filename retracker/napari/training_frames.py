@@ -23,7 +23,7 @@ from retracker.media.labels.formats.deeplabcut import TRACKED, TRACKED_SUMS
 from retracker.media.labels.formats.napari import MOVED_PX
 from retracker.media.labels.individuals import point_name
 from retracker.media.labels.records import EXTRACTED_FRAME, Label, LabelFile, Provenance, folder_of
-from retracker.media.labels.twins import edited_twin
+from retracker.media.labels.twins import DIFFERS
 from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
@@ -194,19 +194,20 @@ class Dataset:
         (self.folder / TRACKED_SUMS).unlink(missing_ok=True)
 
     def _earlier_labels(self) -> list[Label]:
-        """As the table stores them. Of a file that may hold further labels, a copy is kept."""
-        text = self.table.with_suffix(".csv")
-        paths = [path for path in (self.table, text) if path.exists()]
+        """As the table stores them. Of a file that may hold further labels, a copy is kept.
+
+        Raises ValueError if its .h5 and its .csv differ.
+        """
+        paths = [path for path in (self.table, self.table.with_suffix(".csv")) if path.exists()]
         files = _readable(paths)
         if not files:
             return []
+        if len(files) > 1 and not _have_same_labels(*(self.rows(file.labels) for file in files.values())):
+            raise ValueError(f"{self.table}: {DIFFERS}.")
 
-        rows = {path: self.rows(file.labels) for path, file in files.items()}
         chosen = next(iter(files))
-        if len(files) > 1 and not _have_same_labels(*rows.values()):
-            chosen = edited_twin(self.table, text)
         for path in paths:
-            if path not in files or not _have_same_labels(rows[path], rows[chosen]):
+            if path not in files:
                 _keep_copy(path, f"was passed over for {chosen.name}")
         if files[chosen].remark:
             _keep_copy(chosen, f"was read {files[chosen].remark}")

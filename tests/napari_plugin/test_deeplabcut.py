@@ -1,7 +1,6 @@
 """ReTracker inside napari-deeplabcut: the contract of its trackers, and labelled frames in a project."""
 
 import json
-import os
 import sys
 from types import SimpleNamespace
 
@@ -213,9 +212,10 @@ def test_saving_keeps_what_was_edited_in_only_one_file_of_the_table(project, edi
     project.save(project.layer(by_person=[1], x=5.0))
     path = project.folder / f"CollectedData_Ada{edited}"
     write(path, [label._replace(x=9.5) for label in read_table(path).labels])
-    os.utime(path.with_suffix(other), (0, 0))
+    with pytest.raises(ValueError, match="move away the one that you have not edited"):
+        project.save(project.layer(by_person=[3], x=7.0))
+    path.with_suffix(other).unlink()
     assert project.save(project.layer(by_person=[3], x=7.0))["nose"]["x"].to_dict() == {1: 9, 3: 7}
-    assert [copy.name for copy in project.folder.glob("*.before")] == [f"CollectedData_Ada{other}.before"]
 
 
 def test_another_trackers_points_stay_predictions_through_a_merge_unless_they_were_moved():

@@ -299,18 +299,32 @@ def test_the_h5_and_the_csv_of_one_analysis_are_one_result(folder, name, animals
 
 
 @pytest.mark.parametrize("name", [TABLE, ANALYSIS])
-@pytest.mark.parametrize(("edited", "later_s"), [(".csv", 3600), (".csv", -1), (".h5", 3600)])
-def test_the_edited_one_of_an_h5_and_its_csv_is_measured(folder, name, edited, later_s):
-    """Copying a study may make either file a little later."""
+@pytest.mark.parametrize(("edited", "later_s"), [(".csv", -3600), (".h5", 0)])
+def test_the_times_of_files_do_not_decide_between_an_h5_and_its_csv(folder, name, edited, later_s):
+    """A copy or a download changes them. Nor is the edit passed over for another analysis."""
     files = {ending: (folder / name).with_suffix(ending) for ending in (".h5", ".csv")}
-    for file in files.values():
+    for file in (*files.values(), folder / SLP):
         write(file, ONE)
     assert distances(folder)[0][2] == 58
     write(file := files.pop(edited), SLOW)
     [other] = files.values()
     os.utime(file, (0, other.stat().st_mtime + later_s))
-    assert [row[2] for row in distances(folder)] == [29]
-    assert other.name in notes(folder) and f"differs from the {edited}" in notes(folder)
+    add_video(folder, "mouse2.mp4")
+    write(folder / TABLE.replace("mouse1", "mouse2", 1), ONE)
+    summary = summarise(folder)
+    assert [row["video"] for row in summary.rows if row["distance_px"]] == ["mouse2.mp4"]
+    assert "move away the one that you have not edited" in " ".join(summary.notes)
+    other.unlink()
+    assert distances(folder)[0][2] == 29
+
+
+@pytest.mark.parametrize("has_scores", [False, True])
+def test_what_sleap_leaves_out_of_one_of_its_exports_is_no_edit(folder, has_scores):
+    stray = np.where(np.arange(NUM_FRAMES)[:, None, None] == 7, walk(1, 40), np.nan)
+    labels = sleap_labels({"ann": walk()} | ({2: stray} if has_scores else {}))
+    write_sleap(folder / ANALYSIS, labels)
+    write_sleap((folder / ANALYSIS).with_suffix(".csv"), labels, include_score=has_scores)
+    assert [row[2] for row in distances(folder)] == [58] and not notes(folder)
 
 
 def test_a_csv_that_an_edit_has_made_unreadable_is_named(folder):

@@ -8,7 +8,7 @@ from pathlib import Path, PureWindowsPath
 
 from retracker.media.files import folded
 from retracker.media.folders import folders_below, is_video
-from retracker.media.labels.twins import are_alike, edited_twin
+from retracker.media.labels.twins import DIFFERS, are_alike
 from retracker.media.series import natural_order
 from retracker.study.results.analyses import Analysis, analyses_in
 
@@ -21,7 +21,6 @@ MIN_PROOFREAD_SHARE = (
     0.5  # of the analysed frames; a project for training has the predictions of a short clip
 )
 NO_VIDEO = "not known to be of a video in the study"
-UNEDITED = "differs from the {} of its name, which is taken to be edited; if it is not, move that file away"
 MAX_COMPARED = 2**12  # pairs of files; the app lists a study again for each table
 NAMESAKES = "several videos have that name; keep it in a folder with only its own"
 
@@ -167,7 +166,7 @@ def _each_once(analyses: list[Analysis]) -> list[Analysis]:
 
 @lru_cache(maxsize=MAX_COMPARED)
 def _compared(arrays: Analysis, text: Analysis, _version: tuple) -> tuple[Analysis, ...]:
-    """Drop a .csv that is a mere copy. Otherwise one of the two says why it is not measured."""
+    """Drop a .csv that is a mere copy. If the two differ, neither is measured."""
     grids, damaged = [], []
     for analysis in (arrays, text):
         try:
@@ -180,8 +179,7 @@ def _compared(arrays: Analysis, text: Analysis, _version: tuple) -> tuple[Analys
         return (arrays,)
     if damaged:
         return text if damaged[0].file == arrays.file else arrays, damaged[0]
-    edited, other = (text, arrays) if edited_twin(arrays.file, text.file) == text.file else (arrays, text)
-    return edited, other._replace(damage=UNEDITED.format(edited.file.suffix))
+    return (arrays._replace(damage=f"{arrays.file.name}: {DIFFERS}"),)
 
 
 def _ranked(analyses: list[Analysis]) -> list[Analysis]:
@@ -198,7 +196,7 @@ def _ranked(analyses: list[Analysis]) -> list[Analysis]:
         is_raw = stem.endswith(PREDICTIONS)
         order = natural_order(analysis.file.with_suffix(""))
         return (
-            not analysis.damage,
+            not analysis.damage or analysis.damage.endswith(DIFFERS),  # no other one stands in for an edit
             not is_clip,
             analysis.num_corrected,
             has_tracks,
