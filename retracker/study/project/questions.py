@@ -55,7 +55,8 @@ def _with_jumps(
     for stretch in stretches:
         if stretch.other is None:
             of_points[stretch.point].append(stretch)
-    landings, other_sides = {}, []
+    landings: dict[DoubtfulStretch, int] = {}
+    other_sides = []
     for key, own in of_points.items():
         jumping = [one for one in own if one.why is Why.JUMP]
         jumps = _jumps(points[key].shown, size) if jumping else []
