@@ -46,6 +46,8 @@ def note_predictions(layer: Layer) -> None:
     if is_predicted.any():
         noted = to_likelihood(np.nan_to_num(likelihood, nan=1.0), yx)
         features["likelihood"] = np.where(is_predicted, noted, likelihood)
+        # napari would give an added point the likelihood that the last prediction had.
+        layer.feature_defaults["likelihood"] = 1.0
     _noted.add(layer)
 
 

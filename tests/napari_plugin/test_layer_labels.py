@@ -134,6 +134,16 @@ def test_another_programs_prediction_is_a_label_once_it_is_moved(options, tmp_pa
     assert len(labels_by_people(layer, film, now=())) == 3
 
 
+@pytest.mark.parametrize("likelihood", [0.7, 0.7123000123456])
+def test_a_point_that_is_added_to_predictions_is_a_label_and_leaves_the_moved_ones_labels(likelihood):
+    watch(layers := LayerList())
+    features = {"label": ["nose"] * 2, "id": "", "likelihood": [likelihood] * 2}
+    layers.append(layer := Points([[t, 5.0, 6] for t in range(2)], features=features))
+    layer.data[0, 1] += 1
+    layer.add([4, 2, 2])
+    assert [label.frame for label in labels_by_people(layer, Image(np.zeros((5, 9, 9))), now=())] == [0, 4]
+
+
 @pytest.mark.parametrize(("plugin", "count"), [("napari-deeplabcut", 1), ("retracker", 1), ("napari-svg", 0)])
 def test_moves_are_noticed_from_the_start_of_either_plugin(monkeypatch, plugin, count):
     viewer = SimpleNamespace(layers=LayerList())
