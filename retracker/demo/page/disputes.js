@@ -24,7 +24,14 @@ export class Disputes {
     this.isBusy = true;
     try {
       const { session, t, individual, part } = this.videos.dispute;
-      await call("POST", "api/workspace/dispute", { session, t, individual, part, theirs: takesTheirs, all: $("dispute-all").checked });
+      await call("POST", "api/workspace/dispute", {
+        session,
+        t,
+        individual,
+        part,
+        theirs: takesTheirs,
+        all: $("dispute-all").checked,
+      });
       await Promise.all([this.videos.refresh(), this.on.catchUp()]);
       await this.visit();
     } finally {
