@@ -35,6 +35,17 @@ def migrated_run(config: Mapping) -> dict:
     return current
 
 
+def as_hashed(config: Mapping) -> dict:
+    """A tracker's configuration as it counts for stored results, which would else all seem outdated."""
+    hashed = deepcopy(dict(config))
+    tracking = hashed.pop("tracking", None) or {}
+    for key, (stage, setting) in EARLIER_SWITCHES.items():
+        if setting in tracking.get(stage, {}):
+            hashed[key] = tracking[stage].pop(setting)
+    stated = {stage: settings for stage, settings in tracking.items() if settings}
+    return hashed | ({"tracking": stated} if stated else {})
+
+
 def with_switches(config: Mapping, switches: Mapping[str, bool]) -> dict:
     """Replace the earlier keys of a tracker. Its section ``tracking`` goes before ``switches``."""
     current = {key: value for key, value in config.items() if key not in (*EARLIER_SWITCHES, "int8")}

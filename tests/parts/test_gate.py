@@ -65,4 +65,4 @@ def test_a_gate_does_not_outdate_the_results_of_a_detector(tmp_path):
     runs = [
         run_facts(TrackOptions(queries=file), net, [], detector, Names()).digest() for net in (earlier, tiny)
     ]
-    assert runs[0] == runs[1]
+    assert runs[0] == runs[1] == "42b506d44338cd89f25d36df"  # as release 0.8.0 has stored it

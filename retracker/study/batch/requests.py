@@ -11,6 +11,7 @@ from torch import nn
 
 from retracker import shell
 from retracker.detection.detector import Detector
+from retracker.earlier_keys import as_hashed
 from retracker.media.camera import source_name
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS
@@ -110,6 +111,7 @@ def run_facts(
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
     config, settings = getattr(model, "config", None), check_tracker(model).tracking.to_stored()
+    config = config and as_hashed(config)
     if isinstance(queries, Detector):
         # The tracker only carries its corrections over a few frames, so a gate must not outdate a study.
         weights = snapshot_digest(model.state_dict()), without_gate(config), without_gate(settings)
