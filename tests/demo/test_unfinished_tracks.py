@@ -24,18 +24,18 @@ def folder(clip, tmp_path):
 
 
 @contextmanager
-def held_at(app, monkeypatch, t):
+def held_at(app, monkeypatch, t, **options):
     """Track, wait in a frame, and cancel there."""
     has_arrived, may_go_on = Event(), Event()
 
     def report(_job, step, _found):
-        if step.t == t:
+        if step.t == t and (step.span.step < 0) == bool(options):
             has_arrived.set()
             may_go_on.wait()
 
     with monkeypatch.context() as patch:
         patch.setattr("retracker.demo.worker.report", report)
-        app.ask(0, "POST", "/track")
+        app.ask(0, "POST", "/track", **options)
         try:
             assert has_arrived.wait(300)
             yield
@@ -71,6 +71,20 @@ def test_clicked_points_have_no_numbers_until_they_are_tracked_to_the_end(start,
         assert app.states() == ["done"]
         app.ask(0, "PUT", "/points/1/wrong", stretches=[[4, 5]])
         assert (app.states(), Study(app.client).column("duration_s")) == (["done"], ["0.75"] * 3)
+
+
+def test_a_pass_backward_must_reach_the_first_frame(start, folder, monkeypatch):
+    with start(folder) as app:
+        app.ask(0, "POST", "/points", t=4, points=[[40, 40]])
+        app.ask(0, "PUT", "/measuring", zones=[ZONE])
+        app.ask(0, "POST", "/track")
+        assert app.states() == ["done"]
+        with held_at(app, monkeypatch, 2, backward=True):
+            pass
+        assert app.states() == ["partly"]
+        check_empty(app, folder)
+        app.ask(0, "POST", "/track", backward=True)
+        assert app.states() == ["done"]
 
 
 def test_an_earlier_result_that_does_not_say_how_far_it_is_tracked_is_judged(start, folder, monkeypatch):

@@ -70,6 +70,7 @@ def work_done(session: Session, scheme: Scheme, detector_names: tuple[str, ...])
 def is_finished(work: Work) -> bool:
     """Tell whether the clicked points are tracked from their first keyframes to the last chosen frame.
 
+    A point that is known before its first keyframe is tracked backward, and must reach the first chosen frame.
     Beside a detector's tracks they are only landmarks, and the detector's run says how far it has come.
     """
     if share_detected(work):
@@ -80,9 +81,12 @@ def is_finished(work: Work) -> bool:
 
     # Tracks from a file may have only every third frame.
     known = np.flatnonzero(np.any([point.track["known"] for point in points], axis=0))
-    frames = np.arange(known[0], work.span.stop, np.gcd.reduce(np.diff(known)))
+    stride = np.gcd.reduce(np.diff(known))
+    frames = np.arange(known[0] % stride, work.span.stop, stride)
     for point in points:
         is_open = point.is_open & ~covered(point.wrong, work.num_frames)
-        if is_open[frames[frames >= max(work.span.start, point.anchors[0].t)]].any():
+        first = point.anchors[0].t
+        start = 0 if point.track["known"][:first].any() else first
+        if is_open[frames[frames >= max(work.span.start, start)]].any():
             return False
     return True
