@@ -220,7 +220,7 @@ class Workspace:
             video = video._replace(is_finished=video.is_finished and not one.job.active)
             video = video._replace(failure=video.failure and (failure or self.failure_of(one)))
             if is_filmed(path, self.results):
-                videos[key] = video.with_analysis(foreign.of(path)).with_setup(self.sessions.setups)
+                videos[key] = video.with_analysis(foreign.of(path)).in_project(self.sessions.setups)
         if self.results.replaced:
             names = {one.video.path: one.video.name for one in sessions.values()}
             for video in earlier_videos(names, self.results, study_at(self.results.folder)):

@@ -121,6 +121,17 @@ def test_the_app_opens_the_points_that_the_command_has_tracked(start, folder, op
     assert (folder / "tracks/unreviewed/day_tracks.npz").read_bytes() == before
 
 
+def test_a_point_of_the_command_has_the_number_of_the_app_before_and_after_an_edit(start, folder):
+    track_points(folder)
+    with start(folder) as app:
+        assert Study(app.client).column("animal") == ["1", "2"]
+        app.ask(0, "PUT", "/ruler", **RULER)
+    assert [row["animal"] for row in retracker.summarise(folder).rows] == ["1", "2"]
+    with start(folder) as app:
+        app.ask(0, "PUT", "/points/1/wrong", stretches=[[4, 5]])
+        assert Study(app.client).column("animal") == ["1", "2"]
+
+
 @pytest.mark.parametrize("has_record", [True, False])
 def test_a_change_of_the_setup_leaves_the_result_as_it_is(start, folder, has_record):
     result = track_points(folder)

@@ -70,7 +70,7 @@ def work_done(session: Session, scheme: Scheme, detector_names: tuple[str, ...])
 def is_finished(work: Work) -> bool:
     """Tell whether the clicked points are tracked from their first keyframes to the last chosen frame.
 
-    A point that is known before its first keyframe is tracked backward, and must reach the first chosen frame.
+    One that is known before its first keyframe is tracked backward, and must reach the first chosen frame.
     Beside a detector's tracks they are only landmarks, and the detector's run says how far it has come.
     """
     if share_detected(work):

@@ -3,8 +3,11 @@
 import os
 from collections.abc import Mapping
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
+
+import torch
 
 from retracker.media.labels.formats.deeplabcut import DRAWN
 from retracker.media.labels.formats.project import project_file
@@ -48,6 +51,7 @@ class StudyVideo(NamedTuple):
     is_outdated: bool = False
     analysis: Analysis | None = None  # if another program has written its result
     is_earlier: bool = False  # another video has taken its path
+    is_in_app: bool = False  # its study has a project
 
     @property
     def is_foreign(self) -> bool:
@@ -60,7 +64,11 @@ class StudyVideo(NamedTuple):
         if self.analysis is not None:
             has_video = self.path != self.result and self.path.is_file()
             return self.analysis.tracks(self.path if has_video else None, min_confidence)
-        return read_dense_tracks(self.result)
+        tracks = read_dense_tracks(self.result)
+        if self.is_in_app and tracks.ids is None and not (self.record and self.record.points):
+            # The app counts points from 1, and so does a result once it has been edited there.
+            return replace(tracks, ids=1 + torch.arange(tracks.visible.shape[1]))
+        return tracks
 
     def frame_size(self) -> tuple[int, int] | None:
         """The size of the frames in which its tracks or its labels lie, if their files state it."""
@@ -75,9 +83,10 @@ class StudyVideo(NamedTuple):
             return self
         return self._replace(result=analysis.file, is_finished=True, failure="", analysis=analysis)
 
-    def with_setup(self, setups: Mapping[str, Setup]) -> StudyVideo:
-        """Give it its own among the setups of its project."""
-        return self._replace(setup=setups.get(self.record.link.key, NO_SETUP)) if self.record else self
+    def in_project(self, setups: Mapping[str, Setup]) -> StudyVideo:
+        """Make it a video of the app's project, and give it its own among the setups of that."""
+        setup = setups.get(self.record.link.key, NO_SETUP) if self.record else NO_SETUP
+        return self._replace(setup=setup, is_in_app=True)
 
     @staticmethod
     def without_result(name: str, path: Path, failure: str = "") -> StudyVideo:
@@ -155,7 +164,7 @@ def earlier_videos(
         )
         if is_behind(record, edits_hash(record), result, ()):
             video = video._replace(result=None, failure=NEEDS_VIDEO)
-        videos.append(video.with_setup(study.setups if study else {}))
+        videos.append(video.in_project(study.setups) if study else video)
     return sorted(videos, key=lambda video: path_order(video.name))
 
 
@@ -238,7 +247,7 @@ def _reviewed(names: dict[Path, str], results: ResultStates, study: SavedStudy |
         record = records.get(video)
         done = study.work_done(video, record) if study else UNUSED
         listed = StudyVideo.of(name, video, record, done, results, failures.get(video, ""))
-        videos.append(listed.with_setup(study.setups if study else {}))
+        videos.append(listed.in_project(study.setups) if study else listed)
     return videos
 
 
