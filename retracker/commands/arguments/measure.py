@@ -51,7 +51,9 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--fps", type=frame_rate, metavar="RATE", help=rate)
     wrong = "leave out these frames of a point, such as ball:10-20; may be repeated"
     add("--wrong", action="append", default=[], metavar="POINT:FIRST-LAST", help=wrong)
-    aspect = "a pixel's width divided by its height, for anamorphic videos (default: that of the tracks)"
+    aspect = (
+        "a pixel's width divided by its height (default: that of the tracks, but 1 for a folder's --scale)"
+    )
     add("--pixel-aspect", type=float, metavar="RATIO", help=aspect)
     distance = "the distance between two points; may be repeated"
     add("--distance", action="append", default=[], metavar="A,B", help=distance)
