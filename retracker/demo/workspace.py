@@ -298,6 +298,7 @@ class Workspace:
             if self.results.of(session.video.path):
                 with session.lock, suppress(UserError, OSError):  # the list, or saving, names the cause
                     session.load()
+                    session.as_adopted = None  # its result can no longer stand for its tracks
                     session.touch(())
                     self.store.save(session)
 

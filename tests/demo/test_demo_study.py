@@ -27,6 +27,7 @@ from retracker.detection.labels.reading import read_labelled_frames
 from retracker.detection.settings import settings_of
 from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
 from retracker.study.project.clips import open_clip
+from retracker.study.project.store import rename_points
 from retracker.study.results.result_files import files_named
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
@@ -478,7 +479,12 @@ RENAMINGS = {  # the parts after each step, and the names of the detector's poin
 
 
 @pytest.mark.parametrize("case", RENAMINGS)
-def test_tracks_follow_a_part_that_gets_the_name(start, folder, detector, case):
+def test_tracks_follow_a_part_that_gets_the_name(start, folder, detector, case, monkeypatch):
+    def among_many_videos(session, *schemes):
+        session.unload()
+        rename_points(session, *schemes)
+
+    monkeypatch.setattr("retracker.demo.workspace.rename_points", among_many_videos)
     steps, names = RENAMINGS[case]
     with start(folder, detector_file=detector) as app:
         tracks = [[point["xy"] for point in app.points(n)] for n in (0, 1)]
