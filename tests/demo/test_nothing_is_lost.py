@@ -21,6 +21,7 @@ from retracker import host
 from retracker.demo.batch_process import AppBatch
 from retracker.detection.settings import settings_of
 from retracker.detection.spreading import REACH
+from retracker.media.settled import APPROVED
 from retracker.study.results.following import planned_names
 from retracker.study.results.inputs import Video
 
@@ -90,6 +91,12 @@ class Said:
         for answers in kinds:
             for t, own in answers.items():
                 answers[t] = {frame: xy for frame, xy in own.items() if frame not in near}
+
+
+def settled_frames(point):
+    return {
+        t for t, confidence in zip(point["t"], point["confidence"], strict=True) if confidence == APPROVED
+    }
 
 
 class Person:
@@ -164,7 +171,9 @@ class Person:
             said.overrule(said.hidden[t], [said.right])
         else:
             said.labels[t] = next(xy for frame, *xy in after["anchors"] if frame == t)
-            seen = {frame: xy for frame, xy in before["visible"].items() if first <= frame <= last}
+            # These detectors jump, and an answer reaches only up to a jump. What it has settled must last.
+            reached = (settled_frames(after) - settled_frames(before)).intersection(range(first, last + 1))
+            seen = {frame: xy for frame, xy in before["visible"].items() if frame in reached}
             said.right[t] = said.right.get(t, {}) | {
                 frame: xy for frame, xy in seen.items() if frame not in said.labels
             }
