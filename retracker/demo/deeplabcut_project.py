@@ -92,16 +92,16 @@ def _labels_of(session: Session, scheme: Scheme) -> tuple[list[Label], list[int]
     """
     with session.lock:
         points = points_of(session.work, scheme)
-        answered = left_empty(session.work, scheme)
-    answered |= {(int(label.frame), role) for role, point in points.items() for label in point.answers}
+        empty = left_empty(session.work, scheme)
+    answered = {(int(label.frame), role) for role, point in points.items() for label in point.answers}
     labels = [
         Label(part, t, x, y, individual)
         for (individual, part), point in points.items()
         for t, x, y in point.labels
     ]
     roles = scheme.points
-    frames = {int(label.frame) for label in labels}
-    incomplete = {t for t in frames if any((t, role) not in answered for role in roles)}
+    frames, known = {t for t, _ in answered}, answered | empty
+    incomplete = {t for t in frames if any((t, role) not in known for role in roles)}
     return [label for label in labels if label.frame not in incomplete], sorted(incomplete)
 
 

@@ -89,6 +89,13 @@ def test_a_frame_in_which_a_part_has_no_answer_is_left_out_and_named(session_of,
     assert "day1.mp4 (frame 4)" in remark
 
 
+def test_a_frame_whose_only_answer_is_hidden_is_named(session_of, tmp_path):
+    session = session_of(NOSE)
+    label(session, ONE, 4, {"nose": HIDDEN})
+    [remark] = write_deeplabcut_project([session], ONE, tmp_path / "labels.zip")
+    assert "day1.mp4 (frame 4)" in remark
+
+
 def test_named_points_need_no_scheme(session_of, exported):
     session = session_of({})
     session.add_queries([Anchor(1, 5, 6), Anchor(1, 7, 8)], ["paw", ""])
