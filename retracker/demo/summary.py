@@ -27,7 +27,7 @@ from retracker.study.setup.entries import setup_entries, zone_entries
 from retracker.study.setup.links import SetupLink
 from retracker.study.setup.setups import NO_SETUP, Setup, taking
 from retracker.study.table.animal_paths import AnimalPath
-from retracker.study.table.notes import REMEDIES, TRACK_AGAIN
+from retracker.study.table.notes import REDRAW, REMEDIES, SETUP_KEYS, TRACK_AGAIN
 from retracker.study.table.other_results import SAVE_NPZ
 from retracker.study.table.recordings import STATE_RATE, Recording
 from retracker.study.table.study_table import Measured, StudyTable, Summary, setup_of
@@ -42,6 +42,8 @@ OF_THE_ANIMALS = ("body_parts", "body_ends", "darts", "num_animals", "trial")
 # What the table advises users of the command, and what the page says instead.
 ADVICE = {
     REMEDIES[0]: "press Setup is right or Move setup.",
+    REDRAW: REDRAW.removeprefix("in the app "),
+    **{f"{key}.": "." for key in SETUP_KEYS},
     TRACK_AGAIN: "Press Continue beside the list of videos.",
     STATE_RATE: "state their rate under Filmed at",
     SAVE_NPZ: "track its video here",

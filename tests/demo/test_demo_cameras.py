@@ -547,3 +547,14 @@ def test_the_page_states_an_arena_and_a_rule_and_drags_the_setup(page, walk):
     chosen = reply.value.json()["measuring"]
     assert chosen["arena"]["corners"][0] == pytest.approx([20, 5], abs=0.5)
     assert chosen["rest"] == {"speed": 3, "duration_s": 1}
+
+
+def test_the_note_on_a_mirrored_video_says_to_draw_its_setup_anew(start, folder):
+    image = room(0)[:, :WIDTH][:, ::-1] // 2
+    write_video(folder / "4.mp4", [torch.from_numpy(image).permute(2, 0, 1)] * 20, 10)
+    walk_through(0, 1).save(folder / "tracks/4_tracks.npz", video=folder / "4.mp4")
+    with start() as study:
+        set_up(study)
+        *_, mirrored, empty = study.table()["notes"]
+    assert "mirrored or upside down in 4.mp4" in mirrored
+    assert empty.endswith("Look at the video, and press Stop sharing, draw its setup anew, and confirm that.")

@@ -10,6 +10,8 @@ from test_demo_browser import address, chromium, errors, on_screen, on_server, p
 
 import retracker
 from retracker.__main__ import main
+from retracker.demo.summary import _for_page
+from retracker.study.table.notes import ON_DOUBTS
 
 ZONE = {"name": "nest", "centre": [40, 40], "radius": 6}
 RULER = {"ends": [[0, 0], [10, 0]], "length": 5, "unit": "cm"}
@@ -180,3 +182,8 @@ def test_a_stray_click_adds_no_point_and_a_scale_of_zero_gets_its_reason(page, w
     assert page.locator("#summary-paths").evaluate("paths => paths.clientHeight >= paths.scrollHeight")
     page.click("#summary-paths button")
     page.wait_for_selector("#summary", state="hidden")
+
+
+@pytest.mark.parametrize("note", ON_DOUBTS.values(), ids=ON_DOUBTS)
+def test_the_page_names_no_key_of_a_setups_file(note):
+    assert "(" not in _for_page(note).replace("({names})", "")

@@ -42,6 +42,7 @@ REMEDIES = (  # for the app's setup, and for a stated one, which the app does no
     "confirm or move the setup in the app, or give --confirm-setup.",
     "give --confirm-setup if the setup is right there.",
 )
+REDRAW = "in the app press Stop sharing, draw its setup anew, and confirm that."  # for a mirrored video
 DRAWN_ON_BUMP = (
     "The setup's own video is bumped, and the setup is taken to be right in its longer part. If it is "
     "not, name another video."
@@ -70,6 +71,14 @@ CROSSING = "The sides of a zone cross in {}. Draw it again, with the corners in 
 JUMPS = "The path jumps in {}. A jump adds no distance, but the positions on one side of it are likely wrong."
 JOINED = "In {}, tracks that continue one another are measured as one animal, under the name of the first."
 UNSETTLED = "Some numbers are left empty in {videos}: "
+SETUP_KEYS = (  # as the notes below name them, for those who write a setup's file
+    " (body_parts)",
+    " (body_ends)",
+    " (darts: true or false)",
+    " (hides: true or false)",
+    " (trial)",
+    " (num_animals)",
+)
 ON_DOUBTS = {
     Doubt.BODY_PARTS: (
         "they depend on points that may not belong to the body ({names}). State the parts of the body in "
@@ -128,7 +137,10 @@ def oddities_of(video: object, placed: PlacedSetup, agreed: Settled) -> Oddities
     if not recording.is_finished:
         return Oddities([UNFINISHED], [], recording.tracks.size, {}, [])
     sentences = [ON_PLACING[state] for state in placed.states]
-    sentences += [] if placed.holds else [WITHHELD + REMEDIES[placed.doubted[1]]]
+    if not placed.holds:
+        is_stated = placed.doubted[1]
+        must_redraw = Finding.MIRRORED in placed.states and not is_stated
+        sentences.append(WITHHELD + (REDRAW if must_redraw else REMEDIES[is_stated]))
     sentences += _on_zones(placed, recording)
     sentences += [] if all(path.runs for path in agreed.reading.followed.values()) else [UNSEEN]
     if agreed.landmarks:
