@@ -9,29 +9,28 @@ from contextlib import suppress
 from operator import attrgetter
 from threading import Event
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import numpy as np
 import torch
+from jaxtyping import Shaped
 from torch import Tensor, nn
 
+from retracker.demo.runs import NEVER, REACH, REACH_GROWTH, Run, frames_spanned
 from retracker.demo.spreading import spread_next, waiting_points
-from retracker.media.agreement import same_place_px
 from retracker.media.labels.records import Label
 from retracker.media.sources import TimedFrame, VideoFile
 from retracker.stages.dino.step import between_dino_references
 from retracker.study.errors import Conflict, UserError, naming
 from retracker.study.project.job import Job
-from retracker.study.project.points import NO_ENTRIES, TRACK, TRACK_FIELDS, Segment, entries_of
+from retracker.study.project.points import NO_ENTRIES, TRACK, TRACK_FIELDS, Segment, entries_of, placed_entry
 from retracker.study.project.session import Session
 from retracker.tracking.driver import Activity, Driver, Step
+from retracker.tracking.journal import Journal, RecordedTracker
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.online import OnlineTracker
 from retracker.tracking.reading import Excerpt
 from retracker.tracking.way_back import with_doubt
 from retracker.types import Tracks
-
-# A correction is tracked so many frames each way, and so many times as far until it meets the old track.
-REACH, REACH_GROWTH = 32, 4
 
 
 class Worker:
@@ -41,6 +40,7 @@ class Worker:
         self._net, self._image_size = net, image_size
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tracking")
         self._jobs: list[Job] = []
+        self._cancelled: WeakKeyDictionary[Session, Run] = WeakKeyDictionary()
         self._is_closed = False
         self.compiling = Event()  # for whoever learns that the tracker is being compiled
 
@@ -105,13 +105,15 @@ class Worker:
                 traceback.print_exception(error)
             job.future.set_exception(error)
 
-    def _driver(self, session: Session, segments: list[Segment]) -> tuple[Driver, range]:
+    def _driver(
+        self, session: Session, segments: list[Segment], journal: Journal | None = None
+    ) -> tuple[Driver, range]:
         """A driver for some segments, and the frames of the video that it goes through."""
         job = session.job
-        tracker = OnlineTracker(self._net, self._image_size)
+        tracker = RecordedTracker(self._net, self._image_size)
         spanned = frames_spanned(segments)
         frames = between_dino_references(spanned, session.clip.num_frames, tracker.dino_every)
-        return Driver(tracker, Excerpt(SessionVideo(session), frames), lambda: job.stopped), frames
+        return Driver(tracker, Excerpt(SessionVideo(session), frames), lambda: job.stopped, journal), frames
 
     def _steps(
         self,
@@ -142,24 +144,42 @@ class Worker:
     def _track(
         self, session: Session, segments: list[Segment], *, backward: bool
     ) -> Generator[int, None, list[Segment]]:
-        """Track segments, those of corrections only as far as they change; returns what was tracked."""
-        radius = same_place_px(session.clip.size) / 2
+        """Track segments, those of corrections only as far as they change; returns what was tracked.
+
+        A run that was cancelled is finished first.
+        """
         tracked: list[Segment] = []
         reach = REACH
         while segments and not session.job.stopped:
-            near = [session.points[one.key].near_corrections(one, reach) for one in segments]
-            driver, frames = self._driver(session, near)
-            yield from track_segments(session, near, driver, frames, backward=backward)
-            if session.clip.num_frames >= frames.stop and not session.job.stopped:
-                tracked += near
-                if near == segments:
+            resumed = self._resumed(session, segments, backward=backward)
+            run = resumed or Run(session, segments, reach, backward=backward)
+            driver, frames = self._driver(session, run.near, Journal(run.folder))
+            try:
+                yield from track_run(session, run, driver, frames)
+                if session.job.stopped:
+                    run.stop(session)
+                    self._cancelled[session] = run
                     break
-                with session.lock:
-                    for whole, part in zip(segments, near, strict=True):
-                        session.points[whole.key].rejoin(whole.frames, part.frames, radius)
-                reach *= REACH_GROWTH
+            finally:
+                if session not in self._cancelled:
+                    run.discard()
+            if session.clip.num_frames >= frames.stop:
+                tracked += run.tracked(session)
+                if run.near != run.whole:
+                    run.rejoin(session)
+                    reach = run.reach * REACH_GROWTH
+                elif not resumed:
+                    break
             segments = session.open_segments(backward=backward)
         return tracked
+
+    def _resumed(self, session: Session, segments: list[Segment], *, backward: bool) -> Run | None:
+        """Take a session's cancelled run, if it is still of use."""
+        run = self._cancelled.pop(session, None)
+        if run is None or run.go_on(session, segments, backward=backward):
+            return run
+        run.discard()
+        return None
 
 
 class SessionVideo(VideoFile):
@@ -173,27 +193,27 @@ class SessionVideo(VideoFile):
         return ((None, frame) for _, frame in self._session.decode(range(self._session.clip.num_frames)))
 
 
-def frames_spanned(segments: list[Segment]) -> range:
-    return range(min(one.frames.start for one in segments), max(one.frames.stop for one in segments))
-
-
-def track_segments(
-    session: Session, segments: list[Segment], driver: Driver, frames: range, *, backward: bool
-) -> Iterator[int]:
+def track_run(session: Session, run: Run, driver: Driver, frames: range) -> Iterator[int]:
     """Track, and write each frame into the points at once; in the end, replace those by the fused tracks.
 
     Each segment is a point of its own, so that they share the frames.
     """
-    keyframes = Keyframes.of(session.points[one.key].records(one.anchors) for one in segments)
-    backward = backward or any(one.frames.start < one.anchors[0].t for one in segments)
+    segments = run.near
+    rows = [(n, *anchor) for n, segment in enumerate(segments) for anchor in segment.anchors]
+    keyframes = Keyframes.from_table(torch.tensor(rows, dtype=torch.float64))
+    backward = run.backward or any(one.frames.start < one.anchors[0].t for one in segments)
     steps = driver.track(keyframes.within(frames), backward=backward)
-    steps_left = steps.total or 0
-    session.job.expect(steps_left)
-    written = np.zeros((len(frames), len(segments)), bool)
+    run.num_steps = steps.earlier
+    if not steps.earlier:
+        run.written_in = np.full((len(frames), len(segments)), NEVER, np.int32)
+    session.job.expect((steps.total or 0) - steps.earlier)
     try:
         for step in steps:
-            written[step.t, write_preview(session, segments, step, frames[step.t])] = True
-            steps_left -= 1
+            if run.num_steps == steps.earlier:
+                session.job.begin_pass(step.activity, len(step.span), done=step.span.index(step.t))
+            chosen = write_preview(session, run, step, frames[step.t])
+            run.written_in[step.t, chosen] = run.written_in[step.t, chosen].clip(max=run.num_steps)
+            run.num_steps += 1
             yield frames[step.t]
     except ValueError:
         deque(session.decode(range(frames.stop, frames.stop)), maxlen=0)  # shortens a clip that ends early
@@ -201,20 +221,35 @@ def track_segments(
             raise
 
     result = steps.result()
-    final = entries_of(result)
     with session.lock:
-        for n, segment in enumerate(segments):
-            rows = np.flatnonzero(written[:, n])
-            if len(rows) and not (steps_left and len(segment.anchors) > 1):  # else it stays stale
-                session.points[segment.key].track[frames.start + rows] = final[rows, n]
+        write_fused(session, run, entries_of(result), frames, is_finished=run.num_steps == steps.total)
         session.job.cuts |= {frames[cut] for cut in result.cuts or ()}
 
 
-def write_preview(session: Session, segments: list[Segment], step: Step, t: int) -> list[int]:
+def write_fused(
+    session: Session, run: Run, fused: Shaped[np.ndarray, "T N"], frames: range, *, is_finished: bool
+) -> None:
+    """Replace the previews. Those between several anchors stay stale until the run is finished."""
+    for n, segment in enumerate(run.near):
+        rows = np.flatnonzero(run.written_in[:, n] < run.num_steps)
+        if segment.key not in run.keys or not len(rows):
+            continue
+        point = session.points[segment.key]
+        if is_finished or len(segment.anchors) == 1:
+            point.track[frames.start + rows] = fused[rows, n]
+        for t, x, y in set(point.anchors) - set(segment.anchors):
+            if t in segment.frames:  # it was confirmed after the run had begun
+                point.track[t] = placed_entry(x, y)
+
+
+def write_preview(session: Session, run: Run, step: Step, t: int) -> list[int]:
     """Show a step in frame ``t`` of the video; returns the segments of which it has something to say."""
     assert step.preview is not None and isinstance(step.frame, Tensor)
     backward = step.activity is Activity.BACKWARD
-    chosen = [n for n, segment in enumerate(segments) if is_reached(segment, t, backward=backward)]
+    segments = run.near
+    chosen = [
+        n for n, one in enumerate(segments) if one.key in run.keys and is_reached(one, t, backward=backward)
+    ]
     entries = entries_of(step.preview)[chosen]
     with session.lock:
         for n, entry in zip(chosen, entries, strict=True):

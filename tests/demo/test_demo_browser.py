@@ -772,3 +772,17 @@ def test_no_hint_covers_the_frame_while_a_zone_is_drawn_beside_a_plot(page):
     wait(page, "#task:has-text('press Enter')")
     hint = page.locator("#task").bounding_box()
     assert hint["y"] + hint["height"] <= on_screen(page, 0, 0)[1]
+
+
+def test_the_page_says_that_it_is_cancelling_while_the_tracker_is_busy(page, monkeypatch):
+    is_busy, may_go_on = threading.Event(), threading.Event()
+    monkeypatch.setattr("retracker.demo.worker.report", lambda *_: (is_busy.set(), may_go_on.wait()))
+    click(page, 40, 40, 1)
+    try:
+        page.click("#track")
+        assert is_busy.wait(120)
+        page.click("#cancel")
+        wait(page, "#pace:has-text('Cancelling')")
+    finally:
+        may_go_on.set()
+    wait(page, "#pace:has-text('Cancelled after')")

@@ -81,7 +81,7 @@ def test_frames_before_a_correction_stay_until_they_are_tracked_again(page, monk
         patch.setattr(Job, "advance", lambda job, found: found["t"] == 5 and job.cancel())
         assert page.track()["condition"] == "cancelled"  # before the way back
     assert page.ask("GET")["changed"][0]["stale"] == [2, 3, 5]
-    assert page.track()["total"] == 5 + 4 and page.ask("GET")["changed"][0]["stale"] == []
+    assert page.track()["total"] == 4 and page.ask("GET")["changed"][0]["stale"] == []
 
 
 def test_a_table_gives_keyframes_unless_a_name_occurs_twice_in_a_frame(page):
@@ -162,12 +162,70 @@ def test_cancelled_tracking_keeps_its_frames_and_can_be_completed(page, net, cli
     page.ask("POST", "/track")
     assert "cancel first" in page.ask("DELETE", "/points", 409)["error"]
     assert "already" in page.ask("POST", "/track", 409)["error"] and started.wait(60)
+    assert not page.ask("GET", "/progress?since=0")["is_cancelling"]
     page.ask("POST", "/cancel")
+    is_cancelling = page.ask("GET", "/progress?since=0")["is_cancelling"]
+    refusal = page.ask("DELETE", "/points", 409)["error"]
     cancelled.set()
+    assert is_cancelling and "being cancelled" in refusal and not page.wait()["is_cancelling"]
     assert (page.wait()["condition"], page.wait()["done"]) == ("cancelled", 1)
     assert known(page.tracks("csv"), 0) == [0] and not page.tracks("csv").visible[1:].any()
     assert page.track()["condition"] == "done"
     assert torch.equal(page.tracks("csv").tracks, track(net, clip, [[0, 64, 48]]).tracks)
+
+
+def cancel_after(page, monkeypatch, num_steps, **options):
+    advance = Job.advance
+
+    def advance_and_cancel(job, found):
+        advance(job, found)
+        if job.poll(0)["done"] == num_steps:
+            job.cancel()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Job, "advance", advance_and_cancel)
+        progress = page.track(**options)
+    assert progress["condition"] == "cancelled"
+    return progress
+
+
+def frames_of(progress):
+    return [frame["t"] for frame in progress["found"]]
+
+
+def test_cancelled_points_go_on_in_both_passes_with_the_same_tracks(open_page, net, clip, monkeypatch):
+    page = open_page(clip.with_stem("cut"))
+    page.add(3, *CLICKS)
+    cancel_after(page, monkeypatch, 5, backward=True)
+    page.ask("PUT", "/points/1/name", name="nose")
+    progress = cancel_after(page, monkeypatch, 3, backward=True)
+    assert (frames_of(progress), progress["pass"]) == ([5, 6, 7], [8, 12])
+    assert frames_of(cancel_after(page, monkeypatch, 6, backward=True)) == [8, 9, 10, 11, 3, 2]
+    progress = page.track(backward=True)
+    assert (frames_of(progress), progress["total"], progress["cuts"]) == ([1, 0], 2, [6])
+    found = page.tracks()
+    expected = track(net, clip.with_stem("cut"), [[3, *xy] for xy in CLICKS], backward=True)
+    assert all(torch.equal(getattr(found, field), getattr(expected, field)) for field in ARRAYS)
+
+
+def test_a_confirmed_point_goes_on_and_a_new_one_follows(page, net, clip, monkeypatch):
+    page.add(0, *CLICKS)
+    cancel_after(page, monkeypatch, 4)
+    page.ask("POST", "/review/right", t=1, parts=[[1, 1, 1]])
+    page.ask("DELETE", "/points/2")
+    page.add(4, CLICKS[1])
+    found = [(frame["t"], frame["ids"]) for frame in page.track()["found"]]
+    assert found == [(4, [1]), (5, [1]), (4, [3]), (5, [3])]
+    result, expected = page.tracks(), track(net, clip, [[0, *xy] for xy in CLICKS])
+    assert torch.equal(result.tracks[:, 0], expected.tracks[:, 0]) and result.confidence[1, 0] == 1
+
+
+def test_points_begin_again_with_one_that_was_corrected_at_the_start(page, net, clip, monkeypatch):
+    page.add(0, *CLICKS)
+    cancel_after(page, monkeypatch, 1)
+    page.correct(2, 0, [90, 40])
+    assert frames_of(page.track()) == WHOLE
+    assert torch.equal(page.tracks().tracks, track(net, clip, [[0, *CLICKS[0]], [0, 90, 40]]).tracks)
 
 
 def test_downloads_hold_what_the_page_shows(page, clip):
@@ -311,7 +369,7 @@ def test_deeplabcut_gets_only_positions_of_the_chosen_confidence(clip, tmp_path)
     session = Session(open_clip(clip, "street.mp4"), tmp_path)
     session.add(0, CLICKS[:1])
     for t, confidence in ((1, 0.7), (2, 0.3)):
-        session.points[1].track[t] = (5.5, 5.5), True, confidence, True, False
+        session.points[1].track[t] = (5.5, 5.5), True, confidence, True, False, False
     for options, expected in (({}, ["40.0", "5.0", ""]), ({"min_confidence": 0.9}, ["40.0", "", ""])):
         rows = write_download(session, "deeplabcut", **options).path.read_text().splitlines()
         assert [row.split(",")[1] for row in rows[3:6]] == expected

@@ -322,7 +322,7 @@ function slowDown(steps) {
 
 async function change(ask, { isUndo = false } = {}) {
   if (tracking.active) {
-    toast("Cancel tracking before you change points");
+    toast(tracking.isCancelling ? "Tracking is being cancelled: wait for that" : "Cancel tracking before you change points");
     return null;
   }
   try {

@@ -10,6 +10,7 @@ export class Tracking {
     this.on = on;
     this.watched = 0; // which job is watched: an older one's answers are no longer wanted
     this.active = false;
+    this.isCancelling = false;
     this.bar = document.getElementById("bar");
     this.pace = document.getElementById("pace");
   }
@@ -47,14 +48,19 @@ export class Tracking {
 
   show(progress) {
     const { condition, done, total } = progress;
+    this.isCancelling = Boolean(progress.is_cancelling);
     const share = total ? done / total : 0;
     this.bar.firstElementChild.style.width = `${100 * share}%`;
     this.bar.setAttribute("aria-valuenow", share.toFixed(3));
     this.bar.hidden = this.pace.hidden = condition === "done" && !total;
     this.bar.classList.toggle("waiting", condition === "waiting");
     this.pace.classList.toggle("bad", condition === "failed");
-    this.pace.textContent = words(progress);
+    this.pace.textContent = this.isCancelling ? cancellingWords(progress) : words(progress);
   }
+}
+
+function cancellingWords({ activity }) {
+  return activity === "compiling" ? "Cancelling as soon as the tracker is compiled …" : "Cancelling …";
 }
 
 // A frame may be tracked in several passes; it is counted once.

@@ -63,8 +63,9 @@ class Job:
         """Set how many frames are still to come."""
         self._total = len(self._frames) + num_frames
 
-    def begin_pass(self, activity: str, num_frames: int) -> None:
-        self._pass = activity, len(self._frames), num_frames
+    def begin_pass(self, activity: str, num_frames: int, done: int = 0) -> None:
+        """Begin a pass, of which an earlier job may have ``done`` some frames."""
+        self._pass = activity, len(self._frames) - done, num_frames
 
     def advance(self, found: dict[str, Any]) -> None:
         """Record the ``entries`` of ``TRACK`` that the points of some ``ids`` have in frame ``t``."""
@@ -93,6 +94,7 @@ class Job:
             "done": done,
             "total": self._total,
             "activity": "compiling" if self._compiling.is_set() else activity,
+            "is_cancelling": self.stopped and condition == "running",
             "pass": [min(done - first_step, length), length],
             "frames_tracked": len(self._numbers),
             "per_second": rate,

@@ -488,7 +488,8 @@ class Session:
 
     def check_idle(self) -> None:
         if self.job.active:
-            raise Conflict("points cannot be changed while tracking: cancel first")
+            advice = "it is being cancelled" if self.job.stopped else "cancel first"
+            raise Conflict(f"points cannot be changed while tracking: {advice}")
 
 
 def new_setup_key() -> str:
