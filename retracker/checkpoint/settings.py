@@ -17,6 +17,8 @@ from retracker.stages.config import (
 from retracker.targets import with_current_targets
 
 THRESHOLD = "visibility.threshold"  # which is the network's ``visible_threshold``
+# Older weights have these off only because they came first. A run switches them on, as its verifier needs.
+LACKED_BY_OLDER_WEIGHTS = ("patches.follow", "motion.enabled")
 
 
 def with_settings(config: Mapping, changes: Overrides = None) -> dict:
@@ -55,6 +57,7 @@ def with_preset_settings(config: Mapping, preset: Mapping, model: Mapping) -> di
     """
     defaults = dict(flatten(TrackingConfig().to_dict()))
     own = {name: x for name, x in flatten(with_settings(config)["tracking"]) if x != defaults[name]}
+    own |= dict.fromkeys(LACKED_BY_OLDER_WEIGHTS, True)
     stated = dict(flatten(model.get("tracking")))
     return with_settings(config, dict(flatten(preset["settings"])) | own | stated)
 
