@@ -48,8 +48,10 @@ def test_the_commands_lead_to_a_table_with_a_row_for_each_mouse(folder, monkeypa
     monkeypatch.setattr(learning, "arguments_for", lambda *given: [*arguments_for(*given), *QUICK])
     monkeypatch.setattr(uvicorn.Server, "main_loop", end_at_once)
     monkeypatch.chdir(folder)
-    options = {"learn": "--steps 40 --device cpu", "track": "--jobs 1", "demo": "--port 0 --no-browser"}
+    options = {"learn": "--device cpu", "track": "--jobs 1", "demo": "--port 0 --no-browser"}
     for command, *words in commands()[1:]:
+        if command == "learn":
+            words[words.index("--steps") + 1] = "40"
         assert main([command, *words, *options.get(command, "").split()]) == 0, command
 
     with (folder / "study_summary.csv").open(encoding="utf-8-sig", newline="") as file:
