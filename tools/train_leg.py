@@ -30,6 +30,7 @@ from retracker.training.weight_files import convert
 SCHEDULE = "module.optimisation.schedule"
 FORCED_WRITES = "module.supervision.forced_writes_until"
 CLOCK = "retracker.training.clock.ByTheClock"
+VALIDATION = "retracker.training.leg_validation.LegValidation"
 FIRST_WARMUP = 0.1  # share of the first leg, whose layers are random
 LATER_WARMUP = 0.04  # only the optimiser's moments are new
 OWN_KEYS = ("resume", "finish", "paths.output_dir")
@@ -97,7 +98,7 @@ def read_legs(weights: Path) -> list[dict]:
         return []
     try:
         legs = json.loads(record.read_bytes())
-        is_intact = sum(leg["steps"] for leg in legs) > 0
+        is_intact = all(sum(leg[count] for leg in legs) > 0 for count in ("steps", "clips"))
     except ValueError, TypeError, KeyError:
         is_intact = False
     if not is_intact:
@@ -138,10 +139,12 @@ def open_leg(args: Namespace, number: int) -> Path:
 
 def overrides_of_leg(args: Namespace, cfg: DictConfig, legs: Sequence[dict]) -> list[str]:
     """The user's overrides, and those that make a run continue the earlier legs."""
+    num_clips = sum(leg["clips"] for leg in legs)
     overrides = [
         f"{SCHEDULE}.warmup_share={LATER_WARMUP if legs else FIRST_WARMUP}",
         *args.overrides,
         f"+callbacks.clock={{_target_: {CLOCK}, minutes: {args.minutes}, total_steps: {cfg.total_steps}}}",
+        f"+callbacks.leg={{_target_: {VALIDATION}, earlier_clips: {num_clips}, is_last: {args.last}}}",
     ]
     if not args.last:
         overrides.append(f"{SCHEDULE}.final=1.0")

@@ -10,12 +10,13 @@ import pytest
 import train_leg
 from hydra.utils import instantiate
 from omegaconf import OmegaConf
-from training_runs import NO_VALIDATION, SMALL, hooks, run
+from training_runs import NO_VALIDATION, SMALL, Trace, hooks, run
 
 from retracker.checkpoint import load
 from retracker.configuration import compose_config
 from retracker.host import STOPPED
 from retracker.train import main
+from retracker.training.leg_validation import CLIPS_WORTH_VALIDATING
 from retracker.training.summary import read_record
 
 OPTIM = "module.optimisation"
@@ -99,7 +100,8 @@ def test_the_last_leg_fits_the_other_parts(two_legs):
 def third_leg(*overrides):
     """The configuration of a leg that follows five steps."""
     args = train_leg.parse(["mine.safetensors", "--minutes=1", *overrides])
-    words = train_leg.overrides_of_leg(args, compose_config("train", overrides), [{"steps": 2}, {"steps": 3}])
+    legs = [{"steps": 2, "clips": 4}, {"steps": 3, "clips": 6}]
+    words = train_leg.overrides_of_leg(args, compose_config("train", overrides), legs)
     return compose_config("train", words, strict=True)
 
 
@@ -119,6 +121,27 @@ def test_a_leg_weighs_a_term_as_an_undivided_training_would(schedule):
 def test_forced_writes_count_the_steps_of_all_legs(until, left):
     cfg = third_leg(f"{train_leg.FORCED_WRITES}={until}")
     assert cfg.module.supervision.forced_writes_until == left
+
+
+def test_a_leg_knows_the_clips_of_the_earlier_ones():
+    assert instantiate(third_leg().callbacks.leg).due_after == CLIPS_WORTH_VALIDATING - 10
+
+
+@pytest.mark.parametrize(
+    ("earlier_clips", "is_last", "validated"),
+    [(0, False, [0]), (395, False, []), (396, False, [4]), (395, True, [4])],
+)
+def test_a_leg_of_four_clips_validates_only_what_is_new_and_worth_it(
+    tmp_path, earlier_clips, is_last, validated
+):
+    words = [word for word in FOUR_MINUTES if word != NO_VALIDATION]
+    settings = f"_target_: {train_leg.VALIDATION}, earlier_clips: {earlier_clips}, is_last: {is_last}"
+    words += [f"+callbacks.leg={{{settings}}}", "data.batch_size=1", "trainer.num_sanity_val_steps=1"]
+    words += ["trainer.val_check_interval=100"]
+    trace = Trace()
+    for _ in ("begun", "resumed after its last step"):
+        run(tmp_path, *words, "resume=auto", callback=trace)
+        assert trace.validated == validated
 
 
 def test_a_booster_has_no_schedule_to_continue():
