@@ -9,15 +9,15 @@ from retracker.training.clock import is_cut_short
 from retracker.training.module import step_size
 
 log = logging.getLogger(__name__)
-CLIPS_WORTH_VALIDATING = 200  # a validation costs about as much as training on a dozen
+CLIPS_WORTH_VALIDATING = 200  # far more work than a validation, even with its real videos
 
 
 class LegValidation(pl.Callback):
     """Leave out the validations that would take the place of a leg's steps.
 
-    A later leg begins with the weights that the one before has ended with, so it does not score them. A leg
-    ends with a validation if it is the last, or if the clips of all legs have passed a multiple of
-    ``CLIPS_WORTH_VALIDATING`` in it. Validations at the trainer's interval are not touched.
+    A later leg goes on from the one before, so it scores nothing before its first step. When a leg's minutes
+    are over, it validates if it is the last, or if the clips of all legs have passed a multiple of
+    ``CLIPS_WORTH_VALIDATING`` in it.
     """
 
     def __init__(self, earlier_clips: int, *, is_last: bool) -> None:

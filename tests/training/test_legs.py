@@ -81,6 +81,11 @@ def test_a_leg_whose_minutes_are_over_counts_as_finished(two_legs):
     assert read_record(two_legs.parent / "mine_runs" / "leg1")["status"] == "finished"
 
 
+@pytest.mark.parametrize("page", ["summary.html", "summary.md"])
+def test_the_summary_of_a_leg_without_scores_says_so(two_legs, page):
+    assert "no validation" in (two_legs.parent / "mine_runs" / "leg1" / page).read_text(encoding="utf-8")
+
+
 def test_a_leg_starts_from_the_weights_of_the_one_before(two_legs):
     assert setting_of_each_leg(two_legs, "ckpt") == [None, str(two_legs)]
 
