@@ -75,7 +75,7 @@ setup(
             "pytest-xdist>=3.6",
             "rerun-sdk>=0.24",
             "roifile>=2024.9.15",
-            "ruff==0.17.8",
+            "ruff==0.17.9",
             "setuptools>=77",
             "starlette>=1.2",  # its test client takes httpx2
             "types-PyYAML",
