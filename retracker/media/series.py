@@ -50,8 +50,9 @@ class _Field(NamedTuple):
 
     values: list[int]
     label: str  # the text before it
-    width: int = 0  # its digits, if all have as many
+    width: int = 0  # its digits before any decimal point, if all have as many
     is_counter: bool = True  # not a time or another measurement
+    scale: int = 1  # a decimal number is its value divided by this
 
 
 class _SeveralSeriesError(ValueError):
@@ -283,13 +284,13 @@ def _read_fields(names: list[_Name], place: int) -> list[_Field]:
         values = [-size if hyphen else size for hyphen, size in zip(has_hyphen, sizes, strict=True)]
         return [_Field(values, label, is_counter=not places)]
     is_ragged = len(set(map(len, decimals))) > 1 and not {"9", "10"} <= set(decimals)  # as 0.25 and 0.5 are
-    if is_ragged or (places and len(set(wholes)) == len(wholes)):
-        return [_Field(sizes, label, is_counter=False)]
 
     def field(texts: list[str], before: str) -> _Field:
         width = len(texts[0]) if len(set(map(len, texts))) == 1 else 0
         return _Field([int(text or 0) for text in texts], before, width)
 
+    if is_ragged or (places and len(set(wholes)) == len(wholes)):
+        return [field(wholes, label)._replace(values=sizes, is_counter=False, scale=10**places)]
     return [field(wholes, label), field(decimals, ".")] if places else [field(wholes, label)]
 
 
@@ -300,10 +301,12 @@ def _join_date(fields: list[_Field]) -> list[_Field]:
         num_time, seconds = _read_seconds(fields[start + num_date :], after_date=bool(num_date))
         if num_date or num_time:
             values = seconds if num_time else [0] * len(days)
+            end = start + num_date + num_time
+            scale = fields[end - 1].scale
             if num_date:
-                values = [day * DAY_S + second for day, second in zip(days, values, strict=True)]
-            joined = _Field(values, fields[start].label, is_counter=False)
-            return [*fields[:start], joined, *fields[start + num_date + num_time :]]
+                values = [day * DAY_S * scale + second for day, second in zip(days, values, strict=True)]
+            joined = _Field(values, fields[start].label, is_counter=False, scale=scale)
+            return [*fields[:start], joined, *fields[end:]]
     return fields
 
 
@@ -324,21 +327,23 @@ def _read_days(fields: list[_Field]) -> tuple[int, list[int]]:
 
 
 def _read_seconds(fields: list[_Field], *, after_date: bool) -> tuple[int, list[int]]:
-    """How many of the first fields are a time of day, and its seconds."""
+    """How many of the first fields are a time of day, and its seconds, on the scale of the last one."""
     if after_date and not (fields and AFTER_DATE.fullmatch(fields[0].label)):
         return 0, []
     for widths in ((2, 2, 2), (2, 2), (6,), (4,)) if after_date else ((2, 2, 2),):
         time = fields[: len(widths)]
-        is_joined = all(WITHIN_CLOCK.fullmatch(field.label) for field in time[1:])
+        is_joined = all(a.scale == 1 and WITHIN_CLOCK.fullmatch(b.label) for a, b in pairwise(time))
         counts = [len(set(field.values)) for field in time]
         is_grid = not after_date and prod(counts) == len(fields[0].values) > max(
             counts
         )  # of several counters
         if is_joined and not is_grid and tuple(field.width for field in time) == widths:
-            digits = [[f"{value:0{field.width}d}" for value in field.values] for field in time]
+            digits = [[f"{value // field.scale:0{field.width}d}" for value in field.values] for field in time]
             texts = ["".join(parts).ljust(6, "0") for parts in zip(*digits, strict=True)]
             if all(re.fullmatch(r"([01]\d|2[0-3])[0-5]\d[0-5]\d", text) for text in texts):
-                return len(time), [3600 * int(t[:2]) + 60 * int(t[2:4]) + int(t[4:]) for t in texts]
+                seconds = [3600 * int(t[:2]) + 60 * int(t[2:4]) + int(t[4:]) for t in texts]
+                scale, lasts = time[-1].scale, time[-1].values
+                return len(time), [s * scale + last % scale for s, last in zip(seconds, lasts, strict=True)]
     return 0, []
 
 
@@ -353,7 +358,7 @@ def _join_clocks(fields: list[_Field], last_text: str) -> list[_Field]:
         follows_unit = is_adjacent and bool(UNIT_FIRST.match(field.label) or "day" in joined[-1].label)
         has_units = follows_unit and UNIT_FIRST.match(after) is not None
         if is_adjacent and (values := _carried(joined[-1], field, has_units=has_units)):
-            joined[-1] = _Field(values, joined[-1].label, is_counter=False)
+            joined[-1] = _Field(values, joined[-1].label, is_counter=False, scale=field.scale)
         else:
             joined.append(field)
         is_adjacent = not SERIES_LABEL.search(field.label)
@@ -366,7 +371,8 @@ def _carried(high: _Field, low: _Field, *, has_units: bool) -> list[int]:
     within = [after[1] - before[1] for before, after in pairwise(pairs) if before[0] == after[0]]
     across = [(before, after) for before, after in pairwise(pairs) if before[0] != after[0]]
     decimal = 10 ** max(low.width, len(str(max(low.values))))
-    for base in (base for base in (*CLOCK_BASES, decimal) if base > max(low.values)):
+    bases = (*(base * low.scale for base in CLOCK_BASES), decimal)
+    for base in (base for base in bases if base > max(low.values)):
         carries = [(after[0] - before[0]) * base + after[1] - before[1] for before, after in across]
         if has_units or median(carries) <= 1.5 * max(within, default=0):  # clocks jitter
             return [first * base + second for first, second in zip(high.values, low.values, strict=True)]
@@ -382,7 +388,7 @@ def _rank(field: _Field) -> tuple[bool, bool]:
 def _unwrapped(field: _Field) -> list[int]:
     """The values, continued where they start over: a camera's after 9999, a clock's at midnight."""
     values = sorted(field.values)
-    cycle = 10**field.width if field.is_counter else DAY_S
+    cycle = 10**field.width if field.is_counter else DAY_S * field.scale
     steps = [after - before for before, after in pairwise(values)]
     usual = median(sorted(steps)[:-1] or [1])
     if cycle < 10**4 or max(steps) < cycle / 2 or not 0 < values[0] + cycle - values[-1] <= 2 * usual:

@@ -40,6 +40,10 @@ SERIES = {
     "units": png("0m30s|0m45s|1m00s|10m00s"),
     "days and hours": png("day1_09h|day1_12h|day2_09h|day2_12h"),
     "timecode": png("00_00_01_23|00_00_01_24|00_00_02_00|00_00_02_01"),
+    "fractions of seconds": png("12-00-49.25|12-00-56.25|12-01-03.25|12-01-10.25"),
+    "fractions left out where zero": png("2024-01-31T23-59-52|2024-01-31T23-59-59.5|2024-02-01T00-00-07"),
+    "fractions without separators": png("20240131_190508.316|20240201_070143.316|20240201_185818.316"),
+    "minutes and fractions": png("07-46.130|07-57.130|08-08.130|08-19.130"),
     "time without separators": png("120057|120058|120059|120100|120101"),
     "overnight": png("20240131_090000|20240131_100000|20240201_090000|20240201_100000"),
     "day first": png("31.01.2024|01.02.2024|02.02.2024"),
@@ -71,6 +75,7 @@ def test_a_series_is_put_in_order_without_a_word(names):
     [
         (png("IMG_9998|IMG_9999|IMG_0001|IMG_0002"), "start over; IMG_9998.png"),
         (png("23-59-50|23-59-55|00-00-00|00-00-05"), "start over; 23-59-50.png"),
+        (png("23-59-50.1|23-59-55.1|00-00-00.1|00-00-05.1"), "start over; 23-59-50.1.png"),
         (png("1|2|3|5|6|7|11"), "no frames numbered 4, 8 to 10"),
     ],
 )
